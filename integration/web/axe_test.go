@@ -31,7 +31,7 @@ var dashboardViews = []struct{ name, urlFragment, jsIsRendered string }{
 	{"a function with failed calls", "#f=busy", jsPageContains("Redrive all")},
 	{"one call", "#f=busy",
 		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
-	{"a job", "#job=prints", "document.querySelector('.jobs h3') !== null"},
+	{"a job", "#job=prints", "document.querySelector('.jobs .log') !== null"},
 	{"the metrics", "#tab=metrics", "document.querySelector('.large .plot') !== null"},
 	{"the data", "#tab=data",
 		"document.querySelector('.preview pre') !== null || " +

@@ -79,6 +79,9 @@ func jsRow(function string) string {
 	return fmt.Sprintf("document.querySelector('[data-name=%s]')?.closest('tr')", function)
 }
 
+// jsOpenRow returns an expression that clicks the name of a function or job. It fails until there is such a row.
+func jsOpenRow(name string) string { return "(" + jsRow(name) + ").querySelector('a').click(), true" }
+
 // jsRowContains returns an expression that is true if a function's row contains text.
 func jsRowContains(function, text string) string {
 	return fmt.Sprintf("(%s?.innerText ?? '').includes(%s)", jsRow(function), jsString(text))
@@ -282,11 +285,10 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	p.waitFor("the jobs open", jsOpenTab("Jobs"))
 	for _, job := range []string{"prints", "fails"} {
-		p.waitFor("the job opens", jsClickButton(job+":"))
-		p.waitFor("its run has ended", jsPageContains("Succeeded")+" || "+jsPageContains("Failed"))
-		p.waitFor("its output opens", jsClickButton("Output"))
+		p.waitFor("the job opens", jsOpenRow(job))
+		p.waitFor("its run has ended", jsRowContains(job, "Succeeded")+" || "+jsRowContains(job, "Failed"))
 		p.waitFor("the output is there", fmt.Sprintf(
-			"[...document.querySelectorAll('.jobs pre')].some((pre) => pre.innerText.includes(%s))", jsString(xssPayload)))
+			"document.querySelector('section[aria-label=%s] pre').innerText.includes(%s)", job, jsString(xssPayload)))
 	}
 	p.waitFor("the address leads to the job", "location.hash.includes('job=fails')")
 	p.waitFor("no text has become an element, and nothing ran",

@@ -103,7 +103,7 @@ func testHistoryPlots(t *testing.T, c *cluster.Cluster, b browser) {
 	page.moveMouse(box.Right-2, box.Top+5)
 	jsShowsTooltip := `/^[\d:]+ – [\d:]+\s+\d+$/.test(` + jsPlotText(overallPlots, "Calls", ".tooltip") + ")"
 	page.waitFor("the pointer shows a value, and selects the same time in all plots",
-		jsShowsTooltip+" && document.querySelectorAll('"+overallPlots+" .plot line').length === 5")
+		jsShowsTooltip+" && document.querySelectorAll('"+overallPlots+" .plot line').length === 6")
 	page.moveMouse(0, 0)
 	page.waitFor("the value is hidden again", "document.querySelector('.tooltip') === null")
 	page.tap(box.Right-2, box.Top+5)

@@ -55,8 +55,12 @@ func TestPictures(t *testing.T) {
 		Env:       []string{"EDGE_PUBLIC_ADDRESS=", "PATH=" + cluster.Bin() + string(os.PathListSeparator) + os.Getenv("PATH")},
 		Extra: fmt.Sprintf(`jobs:
   nightly-backup:
-    command: [%q, echo, "214 files saved"]
+    command: [%[1]q, echo, "214 files saved"]
     annotations: {SlimFaas/Job: "true", SlimFaas/Schedules: '[{"Schedule": "0 3 * * *", "TimeZone": "Europe/Paris"}]'}
+  send-reminders:
+    command: [%[1]q, fail, "mail server refused the login"]
+    backoffLimit: 0
+    annotations: {SlimFaas/Job: "true", SlimFaas/Schedules: '[{"Schedule": "0 9 * * 1-5"}]'}
 `, demo),
 	})
 	post := func(path string) {
@@ -141,10 +145,12 @@ func TestPictures(t *testing.T) {
 
 	post("/job/nightly-backup")
 	p.waitFor("the jobs open", "location.hash = 'tab=jobs', true")
-	p.waitFor("the job opens", jsClickButton("nightly-backup"))
-	p.waitFor("a run has ended", jsPageContains("Succeeded"))
-	p.waitFor("its output opens", jsClickButton("Output"))
-	p.waitFor("the output is there", jsPageContains("214 files saved"))
+	for range 3 {
+		post("/job/send-reminders")
+	}
+	p.waitFor("the runs have ended", jsPageContains("Succeeded")+" && "+jsPageContains("failed 3 times in a row"))
+	p.waitFor("the job opens", jsOpenRow("send-reminders"))
+	p.waitFor("the output is there", jsLogContains("refused the login"))
 	saveLightAndDark("jobs", 1200, 900, ".jobs")
 
 	storeData(t, c, "POST", "sets/cart-1042?ttl=1800000", "",

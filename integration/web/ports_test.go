@@ -29,8 +29,11 @@ func TestDashboardShowsPortsAndConnections(t *testing.T) {
 	})
 	page := b.openDashboard(dashboardURL(c, 0))
 	page.waitFor("the list shows the connection", jsRowContains("db", "1 open TCP connection"))
-	page.waitFor("the list has no link to the function", jsRow("db")+".querySelector('.url').innerText.trim() === 'TCP'")
+	page.waitFor("the list has the port instead of a link",
+		fmt.Sprintf("%s.querySelector('.url').innerText.trim() === '%d/tcp (exposed)'", jsRow("db"), port))
 	page.waitFor("db opens", jsRow("db")+".querySelector('a').click(), true")
 	page.waitFor("the configuration has the port", jsPageContains(fmt.Sprintf("%d/tcp (exposed to 10.0.0.0/8)", port)))
 	page.waitFor("no HTTP call is offered", "!document.body.innerText.includes('slimfaas call')")
+	page.waitFor("nothing is about async calls", "!/async|backlog/i.test(document.querySelector('section').innerText)")
+	page.checkAccessibility("a TCP function")
 }

@@ -146,14 +146,14 @@ class Page extends Component {
           <a href=${hashLink({ tab: name, job: "", jobs: "" })}
             aria-current=${name === tab ? "page" : null}>${text}</a>`)}
       </nav>
-      <${Header} ...${summarizeHealth(seen)} />
+      <${Header} ...${summarizeHealth(seen)} notes=${seen.notes} />
       ${seen.system && html`
         <main class=${seen.live ? "" : "old"}>
           <${Totals} all=${[...seen.functions.values()]} now=${now} />
           <div class="content" key=${tab}>
             ${tab === "" && this.renderOverview(now, range)}
             ${tab === "metrics" && html`<div class="metrics card large"><${parts.Metrics} range=${range} /></div>`}
-            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} />`}
+            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} now=${now} />`}
             ${tab === "data" && html`<${parts.Data} now=${now} />`}
             ${tab === "streams" && html`<${parts.Streams} />`}
           </div>

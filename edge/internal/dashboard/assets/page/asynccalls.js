@@ -2,7 +2,7 @@ import { Component, html } from "./preact-htm.js";
 import { request } from "./api.js";
 import { Call, describeOutcome, hasFailed } from "./call.js";
 import { ConfirmDialog } from "./confirm.js";
-import { formatLatency, formatTime, pluralize } from "./format.js";
+import { escapeBidi, formatLatency, formatTime, pluralize } from "./format.js";
 import { hashLink } from "./links.js";
 import { Paged } from "./paged.js";
 
@@ -20,12 +20,14 @@ const lists = {
 function describeProgress(call) {
   const last = call.LastError || (call.LastStatus && `status ${call.LastStatus}`);
   if (call.State === "Dead") return `${last || "failed"} (${pluralize(call.Tries, "attempt")})`;
+  if (call.WaitsForOrderingKey) return `Waiting for the ordering key ${call.OrderingKey ?? ""}`;
   return [
     call.State === "Waiting" ? "Delayed" : call.State,
     call.State === "Waiting" && call.NextTryAt && ` until ${formatTime(call.NextTryAt)}`,
     call.Replica && ` on ${call.Replica}`,
     call.Tries && `, attempt ${call.Tries} of ${call.MaxTries}`,
-    last && `; last error: ${last}`,
+    last && `; last result: ${last}`,
+    call.OrderingKey && `; holds the ordering key ${call.OrderingKey}`,
   ].filter(Boolean).join("");
 }
 
@@ -88,6 +90,7 @@ export class AsyncCalls extends Component {
       <span>
         ${c.Method && html`<code>${c.Method} ${c.Path}</code> `}${c.Stream && `from stream ${c.Stream}: `}
         ${describeProgress(c)}
+        ${c.LastResponse && html`<code class="cause quiet">Response: ${escapeBidi(c.LastResponse)}</code>`}
       </span>
     `;
     return html`

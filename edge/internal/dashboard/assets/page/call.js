@@ -1,12 +1,13 @@
 import { Component, html } from "./preact-htm.js";
 import { request, throttle } from "./api.js";
 import { formatLatency, formatSize, formatTime } from "./format.js";
+import { hashLink } from "./links.js";
 
 // describeOutcome returns the result of one attempt to deliver an async call or an event.
-export const describeOutcome = (attempt) =>
-  (attempt.Status ? `status ${attempt.Status}` : attempt.Error || "no response");
+export const describeOutcome = ({ Status, Postponed, Error }) =>
+  (Status ? `${Postponed ? "postponed with " : ""}status ${Status}` : Error || "no response");
 
-export const hasFailed = (attempt) => Boolean(attempt.Error) || !attempt.Status || attempt.Status >= 400;
+export const hasFailed = ({ Status, Postponed, Error }) => !Postponed && (Boolean(Error) || !Status || Status >= 400);
 
 // formatMessage renders a stored request or response as text.
 function formatMessage(m) {
@@ -40,7 +41,9 @@ function timeline(call) {
     all.push(["", `Only ${call.Attempts.length} of ${call.Tries} attempts are still recorded.`]);
   }
   const last = call.LastError || (call.LastStatus && `status ${call.LastStatus}`);
-  if (call.State === "Waiting" && call.NextTryAt) all.push([call.NextTryAt, "Next attempt."]);
+  const blocker = call.BlockedBy ? html`<a href=${hashLink({ c: call.BlockedBy })}>an earlier call</a>` : "a call";
+  if (call.WaitsForOrderingKey) all.push(["", html`Waiting for ${blocker} with the ordering key ${call.OrderingKey}.`]);
+  else if (call.State === "Waiting" && call.NextTryAt) all.push([call.NextTryAt, "Next attempt."]);
   else if (call.State === "Queued") all.push(["", "Waiting for a replica."]);
   else if (call.State === "Running") all.push([call.StartedAt, `Running${call.Replica && ` on ${call.Replica}`}.`]);
   else if (call.State === "Dead") all.push([call.FinishedAt, `Failed permanently${last ? `: ${last}` : ""}.`, true]);

@@ -30,6 +30,10 @@ const charts = {
   },
   CallMs: durationChart("Latency", "Call", "Calls", "call"),
   WakeMs: durationChart("Cold starts", "Wake", "Wakes", "start"),
+  Backlog: {
+    title: "Backlog", about: "queued calls", format: formatTotal, isLevel: true,
+    series: (c) => (c.Backlog >= 0 ? [["", c.Backlog]] : []), note: (c) => (c.Backlog >= 0 ? "peak" : "not recorded"),
+  },
   Replicas: {
     title: "Replicas", format: formatDecimal, isLevel: true, series: (c) => [["", c.Replicas]], note: () => "average",
   },
@@ -76,7 +80,7 @@ export class Charts extends Component {
     const { title, about, format, series, note, isSum, isLevel } = charts[name];
     const values = all.map(series);
     const top = Math.max(0, ...values.flat().map(([, value]) => value));
-    const shown = all[selected] ?? history.Total;
+    const shown = all[selected] ?? { ...history.Total, Backlog: Math.max(...(history.Backlog ?? [])) };
     const i = selected < 0 ? all.length - 1 : selected;
     const valueText = values[i].map(([label, value]) => `${label} ${format(value)}`.trim()).join(", ") || note(all[i]);
     const hasGreyBars = values.some((column) => column[0]?.[0] === "mean") && series(shown)[0]?.[0] !== "mean";
@@ -119,10 +123,11 @@ export class Charts extends Component {
     `;
   }
 
-  render({ history }, { at }) {
+  render({ history, tcpOnly }, { at }) {
     const layout = columns(history);
     const selected = at === null ? -1 : layout.all.findLastIndex((c) => c.from <= at);
-    const rendered = Object.keys(charts).map((name) => this.renderChart(name, layout, selected));
+    const names = Object.keys(charts).filter((name) => !tcpOnly || name !== "Backlog");
+    const rendered = names.map((name) => this.renderChart(name, layout, selected));
     return html`<div class="plots">${rendered}</div>`;
   }
 }

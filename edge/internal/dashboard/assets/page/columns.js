@@ -38,6 +38,7 @@ export function columns(history) {
     if (i < firstKnown) continue;
     c.steps++;
     for (const name of ["Calls", "Errors", "Replicas", "Wakes"]) c[name] += history[name][i];
+    if (from + Step > history.BacklogSince) c.Backlog = Math.max(c.Backlog ?? 0, history.Backlog[i]);
     c.CallMs += history.CallMs[i] * history.Calls[i];
     c.WakeMs += history.WakeMs[i] * history.Wakes[i];
     if (width === Step) for (const name of percentiles) c[name] = history[name]?.[i];

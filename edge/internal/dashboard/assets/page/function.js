@@ -40,6 +40,8 @@ function Summary({ f, issue, now, explanation }) {
       ${explanation?.WhatWouldChangeIt && html`
         ${" "}<span class="quiet">Next: ${localizeTimes(explanation.WhatWouldChangeIt)}.</span>`}
     </p>
+    ${explanation?.OrderingKeys?.map((text) => html`<p>Ordering: ${text}</p>`)}
+    ${explanation?.RateLimit && html`<p>Rate limit: ${explanation.RateLimit}</p>`}
     ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${text}</li>`)}</ul>`}
   `;
 }
@@ -96,7 +98,7 @@ export class FunctionDetails extends Component {
   }
 
   componentDidUpdate({ f: was }) {
-    const keys = ["State", "Why", "Warning", "Running", "Wanted", "InFlight", "Queued", "Dead"];
+    const keys = ["State", "Why", "Warning", "Running", "Wanted", "InFlight", "Queued", "Blocked", "Dead"];
     if (keys.some((key) => this.props.f[key] !== was[key])) this.refresh();
   }
 
@@ -121,6 +123,7 @@ export class FunctionDetails extends Component {
   }
 
   render({ f, issue, address, system, now, range, call }, { explanation, activity, explainError }) {
+    const hasAsyncCalls = !f.TCPOnly || f.Queued > 0 || f.Dead > 0; // calls may be left from before
     return html`
       <section class="card" aria-label=${f.Name}>
         <${Summary} f=${f} issue=${issue} now=${now} explanation=${explanation} />
@@ -129,14 +132,14 @@ export class FunctionDetails extends Component {
         <div class="diagnosis">
           <div class="stack">
             <${Logs} name=${f.Name} asleep=${!isAwake(f)} stamp=${`${f.State} ${f.Why} ${f.Running} ${f.Dead}`} />
-            <${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />
+            ${hasAsyncCalls && html`<${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />`}
           </div>
           <div class="stack">
-            <${Configuration} settings=${activity?.Settings} explanation=${explanation} />
+            <${Configuration} settings=${activity?.Settings} tcpOnly=${f.TCPOnly} explanation=${explanation} />
             ${activity && html`<${Replicas} name=${f.Name} replicas=${activity.Replicas} />`}
           </div>
         </div>
-        <div class="metrics"><${Metrics} name=${f.Name} range=${range} /></div>
+        <div class="metrics"><${Metrics} name=${f.Name} range=${range} tcpOnly=${f.TCPOnly} /></div>
         <div class="parts">
           ${!f.TCPOnly && html`<${TestRequest} name=${f.Name} />`}
           <${Commands} name=${f.Name} system=${system} tcpOnly=${f.TCPOnly} />

@@ -58,7 +58,7 @@ function renderAdvice({ Why, Do, Function: f, Job: job }) {
 }
 
 // Header shows the most severe issue in full. The others share one line, so that the list stays on the first screen.
-export function Header({ tone, text, detail, worst, others = [] }) {
+export function Header({ tone, text, detail, worst, others = [], notes }) {
   return html`
     <header class=${tone}>
       <div role="status"><h1><i></i>${text}</h1></div>
@@ -74,6 +74,10 @@ export function Header({ tone, text, detail, worst, others = [] }) {
               <strong class="problem">${issue.Text}</strong> ${renderAdvice(issue)}
             </p>`)}
         </details>`}
+      ${notes.length > 0 && html`
+        <p class="note">
+          Note: ${notes[0].Text} ${notes[0].Why} <a href=${hashLink({ tab: "streams" })}>Show streams</a>
+        </p>`}
     </header>
   `;
 }

@@ -1,17 +1,116 @@
 import { Component, html } from "./preact-htm.js";
 import { request } from "./api.js";
-import { formatDuration, formatTime, ticksToUnixMs } from "./format.js";
-import { go } from "./links.js";
-import { Output } from "./output.js";
+import { formatDuration, formatLatency, formatTime, ticksToUnixMs } from "./format.js";
+import { hashLink } from "./links.js";
+import { Logs } from "./logs.js";
 
 const pollIntervalMs = 2000;
-const pageSize = 20; // runs shown at first, and added by each click on "more"
+const pageSize = 10; // runs shown at first, and added by each click on "more"
 
-const describeNextRun = (unixTime) => (unixTime ? `next run at ${formatTime(unixTime * 1000)}` : "no upcoming run");
+const formatRunTime = (ms) => (ms < 10000 ? formatLatency(Math.max(0, ms)) : formatDuration(0, ms));
+const describeSchedule = (s) => html`<code>${s.Schedule}</code> ${s.TimeZone ?? "UTC"}`;
+const nextRunOf = (s) => (!s.Problem && s.NextExecutionTimestamp * 1000) || Infinity;
+const isUnfinished = (run) => ["Queued", "Pending", "Running"].includes(run.Status);
 
-// Jobs lists the jobs, their runs and their schedules.
+const problemsOf = (job) => [
+  job.ConsecutiveFailures > 1 && `failed ${job.ConsecutiveFailures} times in a row`,
+  ...(job.Problems ?? []), ...new Set(job.Schedules.map((s) => s.Problem)),
+].filter(Boolean);
+
+// stateOf returns a job's state, and the state of a function whose colour it has.
+function stateOf(job) {
+  if (job.RunningJobs.length > 0) return ["Running", "starting"];
+  if (job.QueueLength > 0) return ["Queued", "draining"];
+  return job.ConsecutiveFailures > 1 ? ["Failing", "crashing"] : ["Idle", "asleep"];
+}
+
+function Row({ job, isOpen, now, start }) {
+  const { Name, Schedules, LastRun: last } = job;
+  const [state, colour] = stateOf(job);
+  const next = Math.min(...Schedules.map(nextRunOf));
+  const endedAt = Date.parse(last?.FinishedAt);
+  return html`
+    <tr class=${colour}>
+      <th scope="row">
+        <a href=${hashLink({ tab: "jobs", job: isOpen ? "" : Name })} data-name=${Name}
+          aria-expanded=${String(isOpen)}>${Name}</a>
+      </th>
+      <td class="state"><i></i>${state}</td>
+      <td class="why">
+        <span class="wrapped">
+          ${problemsOf(job).map((text) => html`<b>${text}</b> · `)}
+          ${last ? `${last.State} ${formatDuration(endedAt, now)} ago` : "No recent run"}
+          ${last?.Reason && `: ${last.Reason}`}
+        </span>
+      </td>
+      <td data-label="Duration">${last?.StartedAt && formatRunTime(endedAt - Date.parse(last.StartedAt))}</td>
+      <td data-label="Schedule">
+        ${Schedules.length > 0 && describeSchedule(Schedules[0])}
+        ${Schedules.length > 1 && ` and ${Schedules.length - 1} more`}
+      </td>
+      <td data-label="Next run">${next < Infinity && `in ${formatDuration(now, next)}`}</td>
+      <td class="buttons"><button aria-label=${`Run now: ${Name}`} onClick=${() => start([])}>Run now</button></td>
+    </tr>
+  `;
+}
+
+// JobDetails shows a job's runs and schedules, and the logs of the selected run, which is at first the newest.
+class JobDetails extends Component {
+  state = { shown: pageSize, id: "" };
+
+  render({ job, runs, start, act }, { shown, id }) {
+    const selected = runs?.find((r) => r.Id === id) ?? runs?.[0];
+    const pathOf = (r) => `job/${job.Name}/${r.Id}`;
+    const readArguments = () => this.base.querySelector("input").value.split(/\s+/).filter(Boolean);
+    return html`
+      <section class="card" aria-label=${job.Name}>
+        <p class="actions">
+          <input name="arguments" class="path" placeholder="Arguments" aria-label="Arguments, separated by spaces" />
+          <button onClick=${() => start(readArguments())}>Run with arguments</button>
+          <span class="quiet">${job.RunningJobs.length} running, ${job.QueueLength} queued</span>
+        </p>
+        ${job.Problems?.map((text) => html`<p class="problem">${text}</p>`)}
+        <div class="diagnosis">
+          ${selected && html`
+            <${Logs} key=${selected.Id} name=${selected.Name} run=${pathOf(selected)} stamp=${selected.Status}
+              asleep=${!isUnfinished(selected)} />`}
+          <div>
+            <div class="heading"><h2>Runs</h2></div>
+            ${!selected && html`<p class="quiet">${runs ? "No runs yet." : "Loading…"}</p>`}
+            <ul class="lines">
+              ${runs?.slice(0, shown).map((r) => html`
+                <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
+                  <time>${formatTime(ticksToUnixMs(Math.max(r.StartTimestamp, r.InQueueTimestamp)))}</time>
+                  <span>
+                    ${r.Status}
+                    ${r.EndTimestamp && r.StartTimestamp > 0 &&
+                      ` after ${formatRunTime((r.EndTimestamp - r.StartTimestamp) / 1e4)}`}
+                    ${r.Reason && `: ${r.Reason}`}
+                  </span>
+                  ${isUnfinished(r) && html`
+                    <button onClick=${() => act("DELETE", pathOf(r), null, "Run cancelled.")}>Cancel run</button>`}
+                  <button aria-pressed=${String(r === selected)}
+                    onClick=${() => this.setState({ id: r.Id })}>Logs</button>
+                </li>`)}
+            </ul>
+            ${runs?.length > shown && html`
+              <p><button onClick=${() => this.setState({ shown: shown + pageSize })}>Show more</button></p>`}
+            ${job.Schedules.length > 0 && html`<h2>Schedules</h2>`}
+            ${job.Schedules.map((s) => html`
+              <p>
+                ${describeSchedule(s)}:${" "}
+                ${nextRunOf(s) < Infinity ? `next run at ${formatTime(nextRunOf(s))}` : s.Problem || "no upcoming run"}
+              </p>`)}
+          </div>
+        </div>
+      </section>
+    `;
+  }
+}
+
+// Jobs lists the jobs. The one named by the job prop is expanded.
 export class Jobs extends Component {
-  state = { jobs: null, runs: null, shown: pageSize, note: "", done: "" };
+  state = { jobs: [], runs: {}, note: "Loading…", done: "" };
 
   componentDidMount() {
     this.timer = setInterval(() => !document.hidden && this.load(), pollIntervalMs);
@@ -19,9 +118,7 @@ export class Jobs extends Component {
   }
 
   componentDidUpdate({ job }) {
-    if (job === this.props.job) return;
-    this.setState({ runs: null, shown: pageSize, done: "" });
-    this.load();
+    if (job !== this.props.job) this.load();
   }
 
   componentWillUnmount() {
@@ -31,101 +128,45 @@ export class Jobs extends Component {
   async load() {
     const { job } = this.props;
     try {
-      const [jobs, runs] = await Promise.all([request("GET", "jobs/status"), job && request("GET", `job/${job}`)]);
+      const jobs = await request("GET", "jobs/status");
+      const list = jobs.some((j) => j.Name === job) ? await request("GET", `job/${job}`) : null;
       if (job !== this.props.job) return;
-      this.setState({ jobs, runs: runs || null, note: jobs.length ? "" : "No jobs are defined." });
+      this.setState({ jobs, runs: { job, list }, note: jobs.length ? "" : "No jobs are defined." });
     } catch (error) {
       this.setState({ note: error.message });
     }
   }
 
-  async act(method, path, body, done) {
-    try {
-      await request(method, path, body);
-      this.setState({ done });
-    } catch (error) {
-      this.setState({ done: error.message });
-    }
+  act = async (method, path, body, done) => {
+    this.setState({ done: await request(method, path, body).then(() => done, (error) => error.message) });
     this.load();
-  }
+  };
 
-  async output(id) {
-    const run = await request("GET", `job/${this.props.job}/${id}`);
-    return [run.Reason, run.Output].filter(Boolean).join("\n");
-  }
-
-  // start submits a run with the arguments from the input field.
-  start() {
-    const args = this.base.querySelector("[name=arguments]").value.split(/\s+/).filter(Boolean);
-    this.act("POST", `job/${this.props.job}`, args.length ? { Args: args } : {}, "Job run queued.");
-  }
-
-  // job renders the selected job, with its schedules and runs.
-  job(job, { runs, shown, done }) {
-    const now = Date.now();
+  render({ job: open, now }, { jobs, runs, note, done }) {
+    const titles = ["Job", "State", "Last run", "Duration", "Schedule", "Next run", "Action"];
+    const renderJob = (job) => {
+      const start = (Args) =>
+        this.act("POST", `job/${job.Name}`, Args.length ? { Args } : {}, `Queued a run of ${job.Name}.`);
+      return html`
+        <tbody key=${job.Name}>
+          <${Row} job=${job} isOpen=${job.Name === open} now=${now} start=${start} />
+          ${job.Name === open && html`
+            <tr class="detail">
+              <td colspan=${titles.length}>
+                <${JobDetails} job=${job} runs=${runs.job === open ? runs.list : null} start=${start} act=${this.act} />
+              </td>
+            </tr>`}
+        </tbody>
+      `;
+    };
     return html`
-      <div class="parts">
-        <div class="whole">
-          ${job.Problems?.length > 0 && html`<ul>${job.Problems.map((text) => html`<li>${text}</li>`)}</ul>`}
-          <p class="actions">
-            <input name="arguments" class="path" placeholder="Arguments" aria-label="Arguments, separated by spaces" />
-            <button onClick=${() => this.start()}>Run ${job.Name}</button>
-            <output role="status">${done}</output>
-          </p>
-        </div>
-        <div>
-          <h3>Schedules</h3>
-          ${job.Schedules.length === 0 && html`<p class="quiet">No schedules.</p>`}
-          <ul class="lines">
-            ${job.Schedules.map((s) => html`
-              <li key=${s.Id} class=${s.Problem ? "bad" : ""}>
-                <code>${s.Schedule}</code>
-                <span>${s.TimeZone ?? ""} ${s.Problem || describeNextRun(s.NextExecutionTimestamp)}</span>
-              </li>`)}
-          </ul>
-        </div>
-        <div>
-          <h3>Runs</h3>
-          ${!runs?.length && html`<p class="quiet">${runs ? "No runs yet." : "Loading…"}</p>`}
-          <ul class="lines">
-            ${runs?.slice(0, shown).map((r) => html`
-              <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
-                <time>${formatTime(ticksToUnixMs(r.StartTimestamp || r.InQueueTimestamp))}</time>
-                <span>
-                  ${r.Status}
-                  ${r.Status === "Queued" && ` for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}`}
-                </span>
-                ${["Queued", "Running", "Starting"].includes(r.Status) && html`
-                  <button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "Job run cancelled.")}>
-                    Cancel run
-                  </button>`}
-                <${Output} stamp=${r.Status} read=${() => this.output(r.Id)} />
-              </li>`)}
-          </ul>
-          ${runs?.length > shown && html`
-            <button onClick=${() => this.setState({ shown: shown + pageSize })}>
-              Show ${runs.length - shown} more
-            </button>`}
-        </div>
-      </div>
-    `;
-  }
-
-  render({ job }, state) {
-    const { jobs, note } = state;
-    const chosen = jobs?.find((j) => j.Name === job);
-    return html`
-      <div class="jobs card">
-        <h2>Jobs</h2>
-        ${note && html`<p class="quiet">${note}</p>`}
-        <p class="actions choice">
-          ${jobs?.map((j) => html`
-            <button key=${j.Name} aria-pressed=${String(j.Name === job)} onClick=${() => go({ job: j.Name })}>
-              ${j.Name}: ${j.RunningJobs.length} running, ${j.QueueLength} queued
-            </button>`)}
-        </p>
-        ${chosen && this.job(chosen, state)}
-        ${!chosen && jobs?.length > 0 && html`<p class="quiet">Select a job to see its schedules and runs.</p>`}
+      <div class="jobs">
+        <output role="status">${note || done}</output>
+        ${jobs.length > 0 && html`
+          <table class="functions">
+            <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
+            ${jobs.map(renderJob)}
+          </table>`}
       </div>
     `;
   }

@@ -1,10 +1,11 @@
 import { Component, html } from "./preact-htm.js";
 import { edge, request, throttle } from "./api.js";
+import { escapeBidi } from "./format.js";
 
 const recentLines = 20; // of each replica
 const pollIntervalMs = 5000; // for the recent lines
 const tail = 50; // earlier lines to show for each replica when following
-const maxLines = 300;
+const maxLines = 1000; // a view that is filtered or fills the window requests this many
 const maxLineLength = 2000;
 const renderDelayMs = 200; // new lines are batched for this long
 const retryDelayMs = 2000;
@@ -13,7 +14,13 @@ const colours = 4; // for the names of replicas
 
 const truncate = (line) => (line.length > maxLineLength ? `${line.slice(0, maxLineLength)}…` : line);
 const isScrolledToEnd = ({ scrollHeight, scrollTop, clientHeight }) => scrollHeight - scrollTop - clientHeight < 8;
-const describeEmptyLog = (name, asleep) => (asleep ? `No logs. ${name} has no running replicas.` : "No logs yet.");
+const matches = (line, filter) => line.toLowerCase().includes(filter.toLowerCase());
+
+function describeEmptyLog({ name, asleep, run, filter }) {
+  if (filter) return "No lines match the filter.";
+  if (!asleep) return "No logs yet.";
+  return run ? "No logs." : `No logs. ${name} has no running replicas.`;
+}
 
 // Stream shows the output of all replicas of a function, over one connection.
 class Stream extends Component {
@@ -43,8 +50,8 @@ class Stream extends Component {
     this.tabChannel.close();
   }
 
-  shouldComponentUpdate({ asleep }, state) {
-    return asleep !== this.props.asleep || state !== this.state;
+  shouldComponentUpdate({ asleep, filter }, state) {
+    return filter !== this.props.filter || asleep !== this.props.asleep || state !== this.state;
   }
 
   // Keep the last line in view, unless the user has scrolled up.
@@ -66,7 +73,8 @@ class Stream extends Component {
 
   // read reads the log until the response ends, and returns the reason to show.
   async read() {
-    const address = new URL(`logs/${this.props.name}?replica=*&follow=true&tail=${tail}`, edge);
+    const { name, isLong } = this.props;
+    const address = new URL(`logs/${name}?replica=*&follow=true&tail=${isLong ? maxLines : tail}`, edge);
     const response = await fetch(address, { signal: this.aborter.signal, cache: "no-store" });
     if (!response.ok) return (await response.json()).detail ?? `The edge responded with status ${response.status}.`;
     this.lines = []; // the tail is sent again
@@ -89,14 +97,16 @@ class Stream extends Component {
     const replica = text.slice(0, text.indexOf(" | "));
     const colour = [...replica].reduce((n, c) => n + c.codePointAt(0), 0) % colours;
     const content = truncate(text).slice(replica.length);
-    return html`<span key=${this.count++}><b class=${`replica-${colour}`}>${replica}</b>${content}</span>`;
+    const node = html`<span key=${this.count++}><b class=${`replica-${colour}`}>${replica}</b>${content}</span>`;
+    return { text, node };
   }
 
-  render({ name, asleep }, { note }) {
+  render({ name, filter }, { note }) {
+    const shown = this.lines.filter(({ text }) => matches(text, filter)).map(({ node }) => node);
     return html`
       <div>
         <pre class="log" tabindex="0" role="log" aria-live="off" aria-label=${`Logs of ${name}`}>
-          ${this.lines.length ? this.lines : describeEmptyLog(name, asleep)}
+          ${shown.length ? shown : describeEmptyLog(this.props)}
         </pre>
         ${note && html`<p class="quiet">${note}</p>`}
       </div>
@@ -106,7 +116,7 @@ class Stream extends Component {
 
 // Recent shows the last lines of all replicas. It polls, so that it holds none of the browser's few connections.
 class Recent extends Component {
-  state = { text: null, note: "" };
+  state = { lines: null, note: "" };
   refresh = throttle(() => this.load());
 
   componentDidMount() {
@@ -129,15 +139,18 @@ class Recent extends Component {
 
   async load() {
     try {
-      const text = await request("GET", `logs/${this.props.name}?tail=${recentLines}`);
-      this.setState({ text: text.trimEnd().split("\n").slice(-maxLines).map(truncate).join("\n"), note: "" });
+      const { name, run, isLong } = this.props;
+      const path = run ? `${run}/logs` : `logs/${name}`;
+      const text = await request("GET", `${path}?tail=${isLong || run ? maxLines : recentLines}`);
+      this.setState({ lines: escapeBidi(text).trimEnd().split("\n").slice(-maxLines), note: "" });
     } catch (error) {
-      this.setState({ text: "", note: error.status === 404 ? "" : error.message });
+      this.setState({ lines: [], note: error.status === 404 ? "" : error.message });
     }
   }
 
-  render({ name, asleep }, { text, note }) {
-    const placeholder = text === null ? "Loading…" : note || describeEmptyLog(name, asleep);
+  render({ name, filter }, { lines, note }) {
+    const text = lines?.filter((line) => matches(line, filter)).map(truncate).join("\n");
+    const placeholder = lines ? note || describeEmptyLog(this.props) : "Loading…";
     return html`
       <pre class=${text ? "log" : "log quiet"} tabindex="0" role="log" aria-live="off" aria-label=${`Logs of ${name}`}>
         ${text || placeholder}
@@ -146,23 +159,37 @@ class Recent extends Component {
   }
 }
 
-// Logs shows a function's recent output, or follows it.
+// Logs shows a function's recent output, or follows it. With run, the path of a job run, it shows that run's output.
 export class Logs extends Component {
-  state = { following: false, note: "" };
+  state = { following: false, note: "", filter: "", isFull: false };
 
-  render(props, { following, note }) {
+  componentDidUpdate(_, { isFull: wasFull }) {
+    if (wasFull === this.state.isFull) return;
+    if (wasFull) this.base.querySelector("button:last-child").focus();
+    else this.base.firstChild.showModal();
+  }
+
+  render(props, { following, note, filter, isFull }) {
     const stop = (note) => this.setState({ following: false, note });
-    return html`
-      <div>
-        <div class="heading">
-          <h2>Logs</h2>
-          <output role="status">${note}</output>
+    const toggle = () => this.setState({ isFull: !isFull });
+    const isLong = isFull || filter !== "";
+    const title = isFull ? `Logs of ${props.name}` : "Logs";
+    const view = html`
+      <div class="heading">
+        <h2>${title}</h2>
+        <output role="status">${note}</output>
+        <input type="search" placeholder="Filter" aria-label="Filter the logs" value=${filter}
+          onInput=${(event) => this.setState({ filter: event.target.value })} />
+        ${!props.run && html`
           <button onClick=${() => this.setState({ following: !following, note: "" })}>
             ${following ? "Stop following" : "Follow"}
-          </button>
-        </div>
-        <${following ? Stream : Recent} ...${props} stop=${stop} />
+          </button>`}
+        <button onClick=${toggle}>${isFull ? "Close" : "Expand"}</button>
       </div>
+      <${following ? Stream : Recent} key=${isLong} ...${props} stop=${stop} filter=${filter} isLong=${isLong} />
+    `;
+    return html`
+      <div class="logs">${isFull ? html`<dialog aria-label=${title} onClose=${toggle}>${view}</dialog>` : view}</div>
     `;
   }
 }

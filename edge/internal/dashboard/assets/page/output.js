@@ -1,7 +1,7 @@
 import { Component, html } from "./preact-htm.js";
 import { escapeBidi } from "./format.js";
 
-// Output shows the output of a replica or run. It loads on a click, and reloads when the stamp prop changes.
+// Output shows the output of a replica. It loads on a click, and reloads when the stamp prop changes.
 export class Output extends Component {
   state = { text: null };
 
@@ -18,7 +18,7 @@ export class Output extends Component {
     }
   }
 
-  render({ title = "Output" }, { text }) {
+  render({ title }, { text }) {
     return html`
       <button aria-expanded=${String(text !== null)}
         onClick=${() => (text === null ? this.read() : this.setState({ text: null }))}>${title}</button>

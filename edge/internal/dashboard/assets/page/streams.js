@@ -1,10 +1,11 @@
 import { Component, html } from "./preact-htm.js";
 import { request } from "./api.js";
-import { formatDecimal, formatSeconds, formatSize, pluralize } from "./format.js";
+import { escapeBidi, formatDecimal, formatSeconds, formatSize, formatTime, pluralize } from "./format.js";
 import { hashLink } from "./links.js";
 
 const pollIntervalMs = 2000;
 const pageSize = 25;
+const recentMessages = 10;
 
 // The counts of a subscription: title, field, explanation, and whether any such message is a problem.
 const columns = [
@@ -39,6 +40,47 @@ function Subscribers({ subscriptions }) {
   `;
 }
 
+// Messages shows the newest messages of a stream while it is open. Their bodies only ever become text nodes.
+class Messages extends Component {
+  state = { items: [], note: "" };
+
+  componentDidUpdate({ latest }) {
+    if (latest !== this.props.latest) this.load();
+  }
+
+  load = async () => {
+    if (!this.base.open) return;
+    try {
+      const query = `peek=true&tail=${recentMessages}`;
+      const { Items } = await request("GET", `data/streams/${this.props.name}/messages?${query}`);
+      if (Items.some((m) => m.Preview === undefined)) throw new Error("Upgrade the queue to see messages.");
+      this.setState({ items: Items.reverse(), note: "" });
+    } catch (error) {
+      this.setState({ note: error.message });
+    }
+  };
+
+  render(_, { items, note }) {
+    return html`
+      <details onToggle=${this.load}>
+        <summary>Recent messages</summary>
+        ${note && html`<p class="quiet">${note}</p>`}
+        <ul class="lines">
+          ${items.map((m) => html`
+            <li key=${m.Id}>
+              <time title=${m.Id}>${formatTime(m.AppendedAt)}</time>
+              <span>
+                <code class="wrap">${escapeBidi(m.Preview)}${m.Preview && m.PayloadSize > 1024 && "…"}</code>
+                <small class="quiet">${!m.Preview && m.PayloadSize > 0 && "binary, "}
+                  ${formatSize(m.PayloadSize)}</small>
+              </span>
+            </li>`)}
+        </ul>
+      </details>
+    `;
+  }
+}
+
 function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
   const maxLength = stream.MaxLength === 1 ? "1 message" : `${formatDecimal(stream.MaxLength)} messages`;
   const retention = ` Keeps up to ${maxLength} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
@@ -53,6 +95,11 @@ function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...
       ${Functions.length > 0 && html`<${Subscribers} subscriptions=${Functions} />`}
       ${Refused.map((refusal) => html`
         <p class="bad">${functionLink(refusal.Function)} <span>is not subscribed: ${refusal.Reason}</span></p>`)}
+      ${stream.Unread && html`
+        <p class="problem">
+          Nobody reads these messages.${stream.SimilarName && ` Did the publisher mean "${stream.SimilarName}"?`}
+        </p>`}
+      ${stream.LatestMessageId && html`<${Messages} name=${Name} latest=${stream.LatestMessageId} />`}
     </div>
   `;
 }

@@ -58,7 +58,8 @@ class Row extends Component {
 
   render({ f, next, oldest, address, detail, issue, ...detailProps }) {
     const alerts = alertsOf(f);
-    const reason = [describeReason(f), next].filter(Boolean).join(", ");
+    const reason = [describeReason(f), next, f.Blocked && `${f.Blocked} waiting for an ordering key`]
+      .filter(Boolean).join(", ");
     const statements = [...alerts.map((text) => html`<b>${text}</b>`), reason].filter(Boolean);
     const replicas = f.Running === f.Wanted ? f.Running || "" : `${f.Running}/${f.Wanted}`;
     const cell = (name) => {
@@ -87,7 +88,7 @@ class Row extends Component {
           ${address && html`
             <a href=${address} title=${address} aria-label=${`Open ${f.Name}`}
               target="_blank" rel="noopener noreferrer">Open</a>`}
-          ${f.TCPOnly && html`<span class="quiet" title="Has only TCP ports">TCP</span>`}
+          ${f.TCPOnly && html`<span class="quiet" title="Has only TCP ports">${f.Ports ?? "TCP"}</span>`}
         </td>
       </tr>
       ${detail && html`
