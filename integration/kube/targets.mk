@@ -1,5 +1,5 @@
 # Tests on a real Kubernetes cluster. Included by the root Makefile.
-.PHONY: kube-last-release kube-packages e2e-kube e2e-kube-full
+.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-nodes e2e-kube-full
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
 demo_as = -image $(1)=$(root)/bin/demo-function,PORT=$(2)
@@ -24,10 +24,11 @@ kube-packages: bin/kubecluster
 	@bin/kubecluster -missing >/dev/null
 bin/kubecluster: FORCE
 	@cd integration/kube && GOWORK=off go build -o $(root)/bin/kubecluster ./cmd/kubecluster
-e2e-kube: kube-packages build ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
-	@cd scaler && go test -c -o $(root)/bin/kube-conformance.test ./internal/orchestrator/kube
+kube-test-programs:
 	@cd integration && go build -o $(root)/bin/recorder ./recorder
 	@cd integration/kube && GOWORK=off go build -o $(root)/bin/tier ./cmd/tier
+e2e-kube: kube-packages build kube-test-programs ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
+	@cd scaler && go test -c -o $(root)/bin/kube-conformance.test ./internal/orchestrator/kube
 	@cd integration/kube && GOWORK=off go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
 	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
@@ -39,6 +40,16 @@ e2e-kube-full: KUBE_TESTS += && cd ../helm && $(root)/bin/kube-helm.test -test.v
 EDGE_WITHOUT_PORTS := e8beddc9
 e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
 e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
+	@$(MAKE) e2e-kube-nodes
+# The other tests inspect the processes and files of a single node, so these get a cluster of their own.
+KUBE_NODES_IMAGES = $(KUBE_IMAGES) $(foreach p,traefik nginx redis-server, \
+  -image slimfaas/$(p):dev=$(or $(shell command -v $(p)),$(error e2e-kube-nodes needs $(p) on the PATH)))
+e2e-kube-nodes: export HELM := $(CURDIR)/bin/helm
+e2e-kube-nodes: override KWOK := false
+e2e-kube-nodes: kube-packages build bin/helm kube-test-programs ## test on three nodes with NetworkPolicies; RUN=regexp
+	@cd integration/kube/helm && \
+	  $(root)/bin/kubecluster $(kube_cluster_flags) -nodes 3 -network-policies $(KUBE_NODES_IMAGES) -- \
+	  $(root)/bin/kube-helm.test -test.v -test.timeout 1h -test.run "^TestMultiNode.*($(RUN:TestMultiNode%=%))"
 kube-last-release:
 	@integration/bench/base.sh $$(git rev-parse $(EDGE_WITHOUT_PORTS))
 bin/helm: FORCE

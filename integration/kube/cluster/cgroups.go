@@ -108,6 +108,9 @@ func (c *Cluster) removeCPUGroups() {
 
 // cgroupForComponent returns the name of the group that a component runs in.
 func cgroupForComponent(component string) string {
+	if strings.HasPrefix(component, "node") || strings.HasPrefix(component, policyEnforcer) {
+		component = "kubelet"
+	}
 	for _, group := range cpuGroups {
 		for _, member := range group.componentNames {
 			if member == component {

@@ -25,6 +25,8 @@ func (c *Cluster) cleanUp(ctx context.Context) {
 	// kcm is kube-controller-manager, and kwok simulates nodes. Stopping the controllers first keeps them
 	// from replacing the pods that are deleted next.
 	stopComponents(2*time.Second, "kcm", "scheduler", "kwok")
+	stopPolicyEnforcers(ctx, processes)
+	c.removeWorkers(ctx, processes)
 	if processes["kubelet"].isAlive() && processes["apiserver"].isAlive() {
 		deleteCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		_ = c.Kubectl(deleteCtx, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName,

@@ -1,4 +1,4 @@
-// Package cluster runs a real single-node Kubernetes cluster on this machine for end-to-end tests.
+// Package cluster runs a real Kubernetes cluster on this machine for end-to-end tests.
 //
 // Its components are etcd, the API server, the controller manager, the scheduler, the kubelet, containerd,
 // kube-proxy, cluster DNS, an in-memory image registry and, optionally, kwok for simulated nodes. They are
@@ -30,7 +30,6 @@ const (
 	RegistryAddress = HostIP + ":5050"
 
 	bridgeName         = "kube0"
-	podCIDR            = "10.244.0.0/24"
 	serviceCIDR        = "10.96.0.0/16"
 	apiServerServiceIP = "10.96.0.1"
 	nodeName           = "node1"
@@ -48,6 +47,10 @@ type Options struct {
 	// Prebuilt, if not empty, is a directory with etcd, coredns, kubelet and the kube-* programs. They are used
 	// instead of the builds from Source.
 	Prebuilt string
+	// Nodes is the number of real nodes, named node1 and so on; 0 means 1. The control plane runs on node1.
+	Nodes int
+	// NetworkPolicies makes every node enforce NetworkPolicies.
+	NetworkPolicies bool
 	// Kwok starts kwok (Kubernetes WithOut Kubelet), which simulates the nodes that carry the
 	// annotation kwok.x-k8s.io/node: fake.
 	Kwok bool
@@ -122,6 +125,9 @@ func Up(ctx context.Context, options Options) (_ *Cluster, err error) {
 	if err := CheckPrerequisites(); err != nil {
 		return nil, err
 	}
+	if options.Nodes < 0 || options.Nodes > maxNodes {
+		return nil, fmt.Errorf("a cluster has 1 to %d nodes, not %d", maxNodes, options.Nodes)
+	}
 	c := &Cluster{Options: options, dir: options.Dir, startedAt: time.Now()}
 	if c.binDir, err = c.buildComponents(ctx); err != nil {
 		return nil, err
@@ -142,7 +148,8 @@ func Up(ctx context.Context, options Options) (_ *Cluster, err error) {
 	}()
 	c.createCPUGroups()
 	for _, step := range []func(context.Context) error{
-		c.createBridge, c.startRegistry, c.startControlPlane, c.startNode, c.createStorage,
+		c.createBridge, c.startRegistry, c.startControlPlane, c.startNode, c.startWorkers, c.enforcePolicies,
+		c.createStorage,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err

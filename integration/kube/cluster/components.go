@@ -54,6 +54,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	for _, component := range []struct{ name, dir, pkg, ldflags string }{
 		{"pause", "pause", ".", "-s -w"},
 		{"dns", "dns", ".", "-s -w"},
+		{policyEnforcer, policyEnforcer, ".", "-s -w"},
 		// kwok (Kubernetes WithOut Kubelet) simulates nodes. It is built only if c.Kwok is set.
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
@@ -64,6 +65,9 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		}, " -X ")},
 	} {
 		if component.name == "kwok" && !c.Kwok {
+			continue
+		}
+		if component.name == policyEnforcer && !c.NetworkPolicies {
 			continue
 		}
 		if component.name == "kubeall" && c.Prebuilt != "" {

@@ -10,17 +10,17 @@ import (
 	"time"
 )
 
-func (c *Cluster) containerdSocket() string { return filepath.Join(c.dir, "containerd", "c.sock") }
+func (c *Cluster) containerdSocket() string { return c.hostNode().containerdSocket() }
 
-// startNode starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
-func (c *Cluster) startNode(ctx context.Context) error {
+// writeNodeConfig writes the configuration of a node's components.
+func (c *Cluster) writeNodeConfig(n node) error {
 	mirrorConfig := fmt.Sprintf(
 		"server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", RegistryAddress)
 	files := map[string]string{
 		"cni/10-bridge.conflist": fmt.Sprintf(`{"cniVersion":"0.4.0","name":"%[1]s","plugins":[
  {"type":"bridge","bridge":"%[1]s","isGateway":true,"ipMasq":false,"hairpinMode":true,
-  "ipam":{"type":"host-local","ranges":[[{"subnet":"%[2]s","rangeStart":"10.244.0.10"}]],"routes":[{"dst":"0.0.0.0/0"}],"dataDir":"%[3]s/cni-data"}}]}
-`, bridgeName, podCIDR, c.dir),
+  "ipam":{"type":"host-local","ranges":[[{"subnet":"%[2]s","rangeStart":"%[4]s.10"}]],"routes":[{"dst":"0.0.0.0/0"}],"dataDir":"%[3]s/cni-data"}}]}
+`, bridgeName, n.podCIDR(), n.dir, n.podNetwork),
 		// containerd uses the cluster's registry in place of Docker Hub and ghcr.io. Images are therefore
 		// really pulled, and pull policies, tags and pull failures behave as in production.
 		"certs.d/docker.io/hosts.toml": mirrorConfig,
@@ -50,21 +50,22 @@ disabled_plugins = ["io.containerd.snapshotter.v1.aufs","io.containerd.snapshott
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         SystemdCgroup = false
-`, c.dir, c.containerdSocket(), cniBinDir),
+`, n.dir, n.containerdSocket(), cniBinDir),
 		"kubelet.yaml": fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 address: %[2]s
 healthzBindAddress: 127.0.0.1
-authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: %[1]s/pki/ca.crt}}
+authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {clientCAFile: %[4]s/pki/ca.crt}}
 authorization: {mode: Webhook}
-tlsCertFile: %[1]s/pki/kubelet.crt
-tlsPrivateKeyFile: %[1]s/pki/kubelet.key
+tlsCertFile: %[4]s/pki/kubelet.crt
+tlsPrivateKeyFile: %[4]s/pki/kubelet.key
 cgroupDriver: cgroupfs
+cgroupRoot: %[6]s
 failCgroupV1: false
 failSwapOn: false
 containerRuntimeEndpoint: unix://%[3]s
 resolvConf: %[1]s/resolv.conf
-clusterDNS: [%[2]s]
+clusterDNS: [%[5]s]
 podLogsDir: %[1]s/podlogs
 volumePluginDir: %[1]s/kubelet/volumeplugins
 clusterDomain: cluster.local
@@ -74,7 +75,7 @@ makeIPTablesUtilChains: false
 registryPullQPS: 0
 eventRecordQPS: 0
 maxPods: 200
-`, c.dir, HostIP, c.containerdSocket()),
+`, n.dir, n.address, n.containerdSocket(), c.dir, HostIP, n.cgroupRoot),
 		"proxy.yaml": fmt.Sprintf(`apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 bindAddress: %[2]s
@@ -87,7 +88,7 @@ mode: iptables
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 iptables: {minSyncPeriod: 10ms, syncPeriod: 30s}
 nodePortAddresses: ["%[2]s/32"]
-`, c.kubeconfigPath("proxy"), HostIP, nodeName, podCIDR),
+`, c.kubeconfigPath("proxy"), n.address, n.name, n.podCIDR()),
 		"Corefile": fmt.Sprintf(`.:53 {
   bind %s
   errors
@@ -102,13 +103,21 @@ nodePortAddresses: ["%[2]s/32"]
 	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
 	files["resolv.conf"] = string(resolvConf)
 	for name, content := range files {
-		path := filepath.Join(c.dir, name)
+		path := filepath.Join(n.dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // containerd and CNI read it
 			return fmt.Errorf("create the node's directories: %w", err)
 		}
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			return fmt.Errorf("write %s: %w", name, err)
 		}
+	}
+	return nil
+}
+
+// startNode starts containerd, the kubelet, kube-proxy and cluster DNS on the host, and waits until its node is ready.
+func (c *Cluster) startNode(ctx context.Context) error {
+	if err := c.writeNodeConfig(c.hostNode()); err != nil {
+		return err
 	}
 	c.saveSysctls()
 	if err := c.startComponent("containerd", "containerd", "--config",
@@ -130,8 +139,12 @@ nodePortAddresses: ["%[2]s/32"]
 	if err := c.startComponent("dns", c.binaryPath("dns"), "-conf", filepath.Join(c.dir, "Corefile")); err != nil {
 		return err
 	}
-	return c.waitFor(ctx, 90*time.Second, "the node is ready", func(ctx context.Context) error {
-		out, err := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "get", "node", nodeName, "-o",
+	return c.waitForNode(ctx, c.hostNode())
+}
+
+func (c *Cluster) waitForNode(ctx context.Context, n node) error {
+	return c.waitFor(ctx, 90*time.Second, n.name+" is ready", func(ctx context.Context) error {
+		out, err := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "get", "node", n.name, "-o",
 			`jsonpath={.status.conditions[?(@.type=="Ready")].status}`).CombinedOutput()
 		if err != nil || string(out) != "True" {
 			return fmt.Errorf("%w: %s", errUnhealthy, out)
@@ -142,10 +155,15 @@ nodePortAddresses: ["%[2]s/32"]
 
 // StartKubelet starts the kubelet, or restarts it after StopComponent.
 func (c *Cluster) StartKubelet() error {
-	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"),
-		"--kubeconfig="+c.kubeconfigPath("kubelet"),
-		"--root-dir="+filepath.Join(c.dir, "kubelet"), "--cert-dir="+filepath.Join(c.dir, "kubelet", "pki"),
-		"--hostname-override="+nodeName, "--node-ip="+HostIP)
+	return c.startComponent("kubelet", c.binaryPath("kubelet"), c.kubeletFlags(c.hostNode())...)
+}
+
+func (c *Cluster) kubeletFlags(n node) []string {
+	return []string{
+		"--config=" + filepath.Join(n.dir, "kubelet.yaml"), "--kubeconfig=" + c.kubeconfigPath(n.kubeletUser),
+		"--root-dir=" + filepath.Join(n.dir, "kubelet"), "--cert-dir=" + filepath.Join(n.dir, "kubelet", "pki"),
+		"--hostname-override=" + n.name, "--node-ip=" + n.address,
+	}
 }
 
 // kubeletSysctls lists the kernel settings that the kubelet changes. Down restores them.

@@ -102,9 +102,13 @@ func (c *Cluster) writeCredentials() error {
 		pkix.Name{Organization: []string{"system:masters"}, CommonName: "kube-apiserver-kubelet-client"}, nil); err != nil {
 		return err
 	}
+	var nodeIPs []net.IP
+	for _, n := range c.nodes() {
+		nodeIPs = append(nodeIPs, net.ParseIP(n.address))
+	}
 	if err := ca.issueCertificate("kubelet", pkix.Name{
 		Organization: []string{"system:nodes"}, CommonName: "system:node:" + nodeName,
-	}, []string{nodeName}, hostIP); err != nil {
+	}, []string{nodeName}, nodeIPs...); err != nil {
 		return err
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -123,12 +127,16 @@ func (c *Cluster) writeCredentials() error {
 	}
 	var tokensCSV []byte
 	// kcm is kube-controller-manager, and kwok simulates nodes.
-	for name, userAndGroup := range map[string][2]string{
+	users := map[string][2]string{
 		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""},
 		"scheduler": {"system:kube-scheduler", ""},
-		"kubelet":   {"system:node:" + nodeName, "system:nodes"}, "proxy": {"system:kube-proxy", ""},
-		"kwok": {"kwok", "system:masters"},
-	} {
+		"proxy":     {"system:kube-proxy", ""},
+		"kwok":      {"kwok", "system:masters"},
+	}
+	for _, n := range c.nodes() {
+		users[n.kubeletUser] = [2]string{"system:node:" + n.name, "system:nodes"}
+	}
+	for name, userAndGroup := range users {
 		token := rand.Text()
 		tokensCSV = fmt.Appendf(tokensCSV, "%s,%s,%s,%q\n", token, userAndGroup[0], name, userAndGroup[1])
 		kubeconfig := fmt.Sprintf(`apiVersion: v1

@@ -23,6 +23,7 @@ metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-clas
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 `)
+	nodes := c.nodes()
 	for i := range volumeCount {
 		dir := filepath.Join(c.dir, "volumes", fmt.Sprint(i))
 		if err := os.MkdirAll(dir, 0o777); err != nil {
@@ -39,7 +40,7 @@ spec:
   storageClassName: local
   local: {path: %s}
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%s]}]}]}}
-`, i, dir, nodeName)
+`, i, dir, nodes[i%len(nodes)].name)
 	}
 	createCmd := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "create", "-f", "-")
 	createCmd.Stdin = strings.NewReader(manifest.String())

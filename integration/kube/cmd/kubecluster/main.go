@@ -1,7 +1,7 @@
-// Command kubecluster starts a single-node Kubernetes cluster, runs a command with KUBECONFIG pointing to it, and
+// Command kubecluster starts a Kubernetes cluster, runs a command with KUBECONFIG pointing to it, and
 // then removes the cluster.
 //
-//	kubecluster [-kwok] [-image name=binary[,VARIABLE=value]…]… -- command…
+//	kubecluster [-nodes N] [-network-policies] [-kwok] [-image name=binary[,VARIABLE=value]…]… -- command…
 package main
 
 import (
@@ -46,6 +46,8 @@ func run(ctx context.Context) (err error) {
 	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
 	flag.StringVar(&options.Prebuilt, "prebuilt", "",
 		"directory with etcd, coredns, kubelet and kube-*, to use instead of building them")
+	flag.IntVar(&options.Nodes, "nodes", 1, "number of real nodes")
+	flag.BoolVar(&options.NetworkPolicies, "network-policies", false, "enforce NetworkPolicies")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
 	flag.BoolVar(&options.StockLimits, "stock-limits", false, "leave the controllers' 20 requests a second")
 	logTailBytes := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
@@ -80,7 +82,7 @@ func run(ctx context.Context) (err error) {
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(),
-		"E2E_CLUSTER_DIR="+options.Dir)
+		"E2E_CLUSTER_DIR="+options.Dir, fmt.Sprint("E2E_NODES=", options.Nodes))
 	if err := command.Run(); err != nil {
 		if *logTailBytes > 0 {
 			fmt.Fprintln(os.Stderr, c.LogTails(*logTailBytes))

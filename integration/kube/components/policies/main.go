@@ -1,0 +1,36 @@
+// policies runs kube-network-policies outside a pod: policies KUBECONFIG NODE.
+package main
+
+import (
+	"context"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd"
+	"sigs.k8s.io/kube-network-policies/pkg/networkpolicy"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	config, err := clientcmd.BuildConfigFromFlags("", os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	client := kubernetes.NewForConfigOrDie(config)
+	factory := informers.NewSharedInformerFactory(client, 0)
+	core := factory.Core().V1()
+	controller, err := networkpolicy.NewController(client, factory.Networking().V1().NetworkPolicies(),
+		core.Namespaces(), core.Pods(), nil, nil, nil, nil, networkpolicy.Config{NodeName: os.Args[2], QueueID: 100})
+	if err != nil {
+		log.Fatal(err)
+	}
+	factory.Start(ctx.Done())
+	if err := controller.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
