@@ -31,9 +31,15 @@ func (a *App) serviceProblems() (problems []*wire.RoutedService) {
 // platforms.
 func (a *App) routeServices(ctx context.Context) error {
 	if router, ok := a.Orchestrator.(orchestrator.ServiceRouter); ok {
-		router.RouteServices(ctx, a.readEdgePorts, a.edgePortsChanged)
+		router.RouteServices(ctx, a.readEdgePorts, a.edgePortsChanged, a.reachesQueue)
 	}
 	return nil
+}
+
+// reachesQueue reports whether a queue node responds that has a leader, and is thus on the majority's side.
+func (a *App) reachesQueue(ctx context.Context) bool {
+	cluster, err := a.queue.Cluster(ctx)
+	return err == nil && cluster.GetLeader() != ""
 }
 
 // readEdgePorts returns the open ports of each edge, by name. It omits edges that have been silent for too long

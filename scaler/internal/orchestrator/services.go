@@ -11,8 +11,11 @@ import (
 type ServiceRouter interface {
 	// RouteServices keeps those addresses pointed at the edges that listen for them, until ctx ends. Every scaler
 	// runs it, because edges also stop while no scaler leads. readEdgePorts returns the latest report of each edge,
-	// by name, and edgePortsChanged signals a new one.
-	RouteServices(ctx context.Context, readEdgePorts func() map[string]EdgePorts, edgePortsChanged <-chan struct{})
+	// by name, and edgePortsChanged signals a new one. reachesQueue tells a dead edge from a scaler that is cut off.
+	RouteServices(
+		ctx context.Context, readEdgePorts func() map[string]EdgePorts, edgePortsChanged <-chan struct{},
+		reachesQueue func(context.Context) bool,
+	)
 	// SetHandover tells the leader whether an uninstall has asked for a handover. Until its first call in a term,
 	// Services that were handed over stay as they are.
 	SetHandover(hold.Handover)

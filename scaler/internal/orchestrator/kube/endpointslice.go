@@ -2,7 +2,6 @@ package kube
 
 import (
 	"cmp"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,8 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
 const (
@@ -33,19 +30,23 @@ type edgePod struct {
 	name, nodeName string
 	uid            types.UID
 	addresses      []corev1.PodIP
-	isReady        bool
+	adminPort      int
+	isReady        bool // false while it is stopping
+	isStopping     bool
 }
 
-// putOwnPod stores one of SlimFaas's own pods if it is an edge. An edge is dropped as soon as its deletion is
-// requested, which leaves EDGE_DRAIN_DELAY to remove it from the slices while it still accepts connections.
+// putOwnPod stores one of SlimFaas's own pods if it is an edge. An edge is unready as soon as its deletion is
+// requested, which leaves EDGE_DRAIN_DELAY to update the slices while it still accepts connections.
 func (r *serviceRouting) putOwnPod(pod *corev1.Pod) {
 	delete(r.edges, pod.Name)
-	if pod.Labels[componentLabel] != "edge" || pod.DeletionTimestamp != nil || !componentFromPod(pod).Alive {
+	if pod.Labels[componentLabel] != "edge" || !componentFromPod(pod).Alive {
 		return
 	}
+	isStopping := pod.DeletionTimestamp != nil
 	r.edges[pod.Name] = edgePod{
 		name: pod.Name, nodeName: pod.Spec.NodeName, uid: pod.UID, addresses: pod.Status.PodIPs,
-		isReady: slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		adminPort: adminPortOf(pod), isStopping: isStopping,
+		isReady: !isStopping && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 		}),
 	}
@@ -120,38 +121,6 @@ func (r *serviceRouting) newSlice(
 		},
 		AddressType: family, Ports: []discoveryv1.EndpointPort{port},
 	}
-}
-
-// chooseEndpoints returns the ready edges that listen on port. An edge without a recent report stays as it is in
-// the current slice, so that neither a scaler's start nor an outage of the bus takes a Service down.
-func (r *serviceRouting) chooseEndpoints(
-	family discoveryv1.AddressType, port int, current *discoveryv1.EndpointSlice,
-	reports map[string]orchestrator.EdgePorts,
-) (endpoints []discoveryv1.Endpoint) {
-	for _, name := range slices.Sorted(maps.Keys(r.edges)) {
-		edge := r.edges[name]
-		report, hasReported := reports[name]
-		isListening := slices.Contains(report.Open, uint32(port))
-		if !hasReported && edgePortOf(current) == port {
-			isListening = slices.ContainsFunc(current.Endpoints, func(e discoveryv1.Endpoint) bool {
-				return e.TargetRef != nil && e.TargetRef.UID == edge.uid
-			})
-		}
-		address := edge.address(family)
-		if !edge.isReady || !isListening || address == "" || len(endpoints) == maxSliceEndpoints {
-			continue
-		}
-		endpoint := discoveryv1.Endpoint{
-			Addresses:  []string{address},
-			Conditions: discoveryv1.EndpointConditions{Ready: new(true), Serving: new(true), Terminating: new(false)},
-			TargetRef:  &corev1.ObjectReference{Kind: "Pod", Namespace: r.ownNamespace, Name: name, UID: edge.uid},
-		}
-		if edge.nodeName != "" {
-			endpoint.NodeName = &edge.nodeName // for the traffic policy Local
-		}
-		endpoints = append(endpoints, endpoint)
-	}
-	return endpoints
 }
 
 // isUpToDate reports whether current needs no write. Labels and annotations that others added do not matter.

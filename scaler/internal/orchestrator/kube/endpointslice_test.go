@@ -253,7 +253,13 @@ func TestSliceListsOnlyReadyEdgesThatListen(t *testing.T) {
 	clear(f.reports)
 	expect("after a restart of the scaler", "a", "b")
 	f.addEdge("a", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) })
-	expect("when an edge terminates", "b")
+	f.report("a")
+	expect("when an edge terminates", "b", "a")
+	if c := f.slice("shop").Endpoints[1].Conditions; *c.Ready || *c.Serving || !*c.Terminating {
+		t.Errorf("the stopping edge has the conditions %v", &c)
+	}
+	f.addEdge("a", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded })
+	expect("when it has ended", "b")
 	f.report("b")
 	expect("when an edge has closed the port")
 }

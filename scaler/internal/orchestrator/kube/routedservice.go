@@ -137,7 +137,8 @@ type serviceRouting struct {
 	serviceOfSlice  map[objectName]objectName
 	slicesForbidden map[string]bool       // namespaces whose slices may not be read; "" means all
 	sliceErrors     map[objectName]string // why a Service's slices could not be written
-	edges           map[string]edgePod    // the running edges that are not terminating, by name
+	edges           map[string]edgePod    // the running edges, by name
+	probes          edgeHealth
 }
 
 func newServiceRouting() serviceRouting {

@@ -69,10 +69,14 @@ type sliceFailure struct {
 // other's newer writes.
 func (d *Driver) RouteServices(
 	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, edgePortsChanged <-chan struct{},
+	reachesQueue func(context.Context) bool,
 ) {
 	if len(d.servicePorts) == 0 {
 		return
 	}
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() { d.probeEdgesWhileSilent(ctx, readEdgePorts, reachesQueue) })
 	var allocator portAllocator
 	var failures map[objectName]sliceFailure
 	for notify.Sleep(ctx, minRoutingInterval) {

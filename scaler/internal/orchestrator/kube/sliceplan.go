@@ -172,7 +172,7 @@ func (p *slicePlanner) edgeSlices(s *routedService, withEndpoints bool) (desired
 			slice := r.newSlice(s, servicePort, family, port)
 			if withEndpoints {
 				current := r.ownSlices[objectName{s.namespace, slice.Name}]
-				slice.Endpoints = r.chooseEndpoints(family, port, current, p.in.reports)
+				slice.Endpoints = r.chooseEndpoints(p.in.now, family, port, current, p.in.reports)
 			}
 			desired = append(desired, slice)
 		}
