@@ -379,6 +379,9 @@ func (a *App) Run(ctx context.Context) error {
 			return err
 		})
 	}
+	departed := deadpeer.NewDeparted()
+	a.functions.OnDeparted = departed.Add
+	backgroundTasks.Go(func() error { departed.Run(backgroundCtx, a.log); return nil })
 	defer a.subscribeAll()()
 	backgroundTasks.Go(func() error { return a.tableFollower.Run(backgroundCtx) })
 	backgroundTasks.Go(func() error {

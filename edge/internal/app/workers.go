@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -81,9 +82,14 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 	serverOptions := serve.Options{
 		Name: "peers", Handler: a.workerHub.PeerHandler(peerToken), Log: a.log, HTTP1Only: true,
 		MaxHeaderBytes: maxPeerHeaderBytes,
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			socket.WatchPeer(c)
+			return ctx
+		},
 	}
 	poolOptions := upstream.Options{
 		MaxIdlePerAddress: 512, IdleTimeout: serve.IdleTimeout / 2, MaxHeaderBytes: maxPeerHeaderBytes,
+		OnDial: socket.WatchPeer,
 	}
 	if a.tlsFiles != nil {
 		serverOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge"))

@@ -214,6 +214,7 @@ func serveTCPPort(t *testing.T, e *edgetest.Edge) (address string) {
 
 // With SLIMFAAS_FULL, the test uses the real timeout, and takes six minutes.
 func TestDeadPeersAreReleasedAndLiveOnesStay(t *testing.T) {
+	t.Parallel()
 	if !enterNamespace(t) {
 		return
 	}

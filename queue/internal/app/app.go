@@ -34,6 +34,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -340,6 +341,7 @@ func (a *App) Run(ctx context.Context) error {
 	if a.config.StatsBytes > 0 {
 		backgroundTasks.start(a.backlog.Run)
 	}
+	backgroundTasks.start(func(ctx context.Context) error { socket.WatchAllPeers(ctx, a.log); return nil })
 	if a.tlsFiles != nil {
 		backgroundTasks.start(a.tlsFiles.Run)
 	}

@@ -24,7 +24,7 @@ import (
 
 // Fixed settings of the NATS server.
 const (
-	pingInterval       = 5 * time.Second // detects a dead connection in 10 to 15 s instead of minutes
+	pingInterval       = 5 * time.Second // detects a hung process in 10 to 15 s; see also socket.WatchAllPeers
 	maxUnansweredPings = 2
 	maxPendingBytes    = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
 	maxClients         = 4096    // edges and scalers, with headroom for reconnects after a fault
@@ -139,17 +139,17 @@ func (c Config) serverOptions() (*server.Options, error) {
 		return nil, fmt.Errorf("routes address: %w", err)
 	}
 	options.Cluster = server.ClusterOpts{
-		Name:           "slimfaas",
-		Host:           host,
-		Port:           port,
-		Username:       routesUser,
-		Password:       c.RoutesPassword,
-		AuthTimeout:    authTimeoutSeconds,
-		NoAdvertise:    true, // clients use only the addresses that they were configured with
-		PoolSize:       1,    // traffic between nodes is low
-		PingInterval:   pingInterval,
-		MaxPingsOut:    maxUnansweredPings,
-		ConnectBackoff: true,
+		Name:         "slimfaas",
+		Host:         host,
+		Port:         port,
+		Username:     routesUser,
+		Password:     c.RoutesPassword,
+		AuthTimeout:  authTimeoutSeconds,
+		NoAdvertise:  true, // clients use only the addresses that they were configured with
+		PoolSize:     1,    // traffic between nodes is low
+		PingInterval: pingInterval,
+		MaxPingsOut:  maxUnansweredPings,
+		// No ConnectBackoff: a node that returns would accept clients, but relay nothing for up to 30 s.
 	}
 	if c.RoutesTLS != nil {
 		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.RoutesTLS.Clone(), tlsTimeoutSeconds

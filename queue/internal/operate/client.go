@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -77,7 +78,7 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 	protocols.SetHTTP2(tlsConfig != nil)
 	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
 	client.httpClient = &http.Client{Transport: &http.Transport{
-		Protocols: &protocols, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		Protocols: &protocols, DialContext: (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout}}).DialPeer,
 		TLSClientConfig: tlsConfig, TLSHandshakeTimeout: requestTimeout,
 	}}
 	return client, nil

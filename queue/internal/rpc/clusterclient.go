@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -56,7 +57,9 @@ func NewClusterClient(
 		TLSClientConfig:     tlsConfig.Clone(),
 		TLSHandshakeTimeout: clientDialTimeout + clientPingInterval,
 		IdleConnTimeout:     clientIdleTimeout,
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: clientPingInterval, PingTimeout: clientPingInterval},
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: clientPingInterval, PingTimeout: clientPingInterval, WriteByteTimeout: socket.SilenceTimeout,
+		},
 	}
 	return &ClusterClient{
 		client: &http.Client{Transport: transport}, token: token, scheme: scheme, scalerLeaderAddress: scalerLeaderAddress,

@@ -32,6 +32,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
@@ -231,6 +232,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	startTask("API server", func(ctx context.Context) error { return a.api.Run(ctx, shutdownTimeout) })
 	startTask("orchestrator watch", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
+	background.Go(func() { socket.WatchAllPeers(runCtx, a.Log) })
 	startTask("waker", a.waker.Run)
 	startTask("worker watch", a.watchWorkers)
 	startTask("pause watch", a.watchPauses)

@@ -46,6 +46,8 @@ type Options struct {
 	MaxHeaderBytes int
 	// TLS, if not nil, is used on every connection. Such a pool cannot supply RawConns.
 	TLS *tls.Config
+	// OnDial, if not nil, is called with each new HTTP/1 connection.
+	OnDial func(net.Conn)
 }
 
 // Pool is the Transport for replicas that listen on a network address. It keeps idle connections per address.
@@ -132,6 +134,9 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 	}
 	if err != nil {
 		return nil, err
+	}
+	if p.options.OnDial != nil {
+		p.options.OnDial(netConn)
 	}
 	c := newConn(netConn, p, address)
 	c.singleUse = singleUse
