@@ -27,6 +27,7 @@ type functionState struct {
 	unreadySince                   time.Time // since when the function has been awake without a ready replica
 	drain                          *drain.Drain
 	wakeLoop                       decide.WakeLoop
+	wakeGroup                      wakeGroupState
 	promptWakes                    int       // the count of wakeLoop in the last pass
 	forcedToSleepAt                time.Time // last pass in which an operator kept it at zero replicas
 	// stoppingReplicas are replicas that were asked to stop and may still exist. They must not be called.
@@ -85,6 +86,7 @@ func (t *leaderTerm) reconcile(
 	scaleDownBlocker := t.scaleDownBlocker(now, workloads)
 	functions := t.decisionInputs(now, workloads, scaleDownBlocker)
 	t.jobs.addTo(functions)
+	t.addWakeGroupInputs(now, workloads, functions)
 	evaluator := decide.NewEvaluator(now, functions)
 	turns := t.planTurns(now, workloads, evaluator, functions, scaleDownBlocker)
 	t.jobs.setTurns(turns)

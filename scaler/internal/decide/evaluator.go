@@ -39,23 +39,10 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 		evaluator.byName[f.Name] = f
 		evaluator.anyPaused = evaluator.anyPaused || f.Paused
 	}
-	var anyFunctionNeed wakeNeed
 	for _, f := range functions {
-		ownNeed := evaluator.ownNeed(f)
-		evaluator.needs[f.Name] = ownNeed
-		anyFunctionNeed.merge(f.Name, ownNeed, "")
+		evaluator.needs[f.Name] = evaluator.ownNeed(f)
 	}
-	for _, f := range functions {
-		// This annotation, named as in SlimFaas for .NET, means "wake whenever any other function must run".
-		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest && !f.Paused {
-			need := evaluator.needs[f.Name]
-			if anyFunctionNeed.sourceFunction != f.Name {
-				need.merge(anyFunctionNeed.sourceFunction, anyFunctionNeed,
-					"it wakes whenever any function is active, and "+anyFunctionNeed.sourceFunction+" is")
-			}
-			evaluator.needs[f.Name] = need
-		}
-	}
+	evaluator.shareNeeds(functions)
 	evaluator.propagateNeeds(functions)
 	return evaluator
 }

@@ -26,6 +26,9 @@ const nextAttemptWindow = 2 * time.Second
 type Function struct {
 	Name string
 	Spec *function.Specification
+	// Namespace scopes the name of its wake group. SharedActivity is nil unless it has a wake group and a TCP port.
+	Namespace      string
+	SharedActivity *SharedActivity
 	// HasInvalidConfig is true if the annotations are invalid. The replicas are then left alone.
 	HasInvalidConfig bool
 	// ExternallyManaged is true if something else controls the replicas. ManagedBy describes it; empty means debugUrl.

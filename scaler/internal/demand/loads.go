@@ -188,6 +188,26 @@ func (l *Loads) markActive(function string, at time.Time) {
 	}
 }
 
+// LastRequestAt returns when the function's last HTTP request ended, or zero. Unlike Load.LastActiveAt, it ignores
+// TCP connections.
+func (l *Loads) LastRequestAt(function string) (latest time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, edge := range l.edges {
+		f := edge.functions[function]
+		if f == nil || len(f.load.GetOutcomes().GetAgesMs()) == 0 {
+			continue
+		}
+		if at := f.measuredAt.Add(-milliseconds(slices.Min(f.load.GetOutcomes().GetAgesMs()))); at.After(latest) {
+			latest = at
+		}
+	}
+	if activeAt := l.lastActiveAt[function]; latest.After(activeAt) { // the request was a non-waking one
+		return activeAt
+	}
+	return latest
+}
+
 // ByFunction sums the load of all edges by function.
 func (l *Loads) ByFunction() map[string]Load {
 	l.mu.Lock()

@@ -1,0 +1,86 @@
+package decide
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// SharedActivity is what a function with a TCP port shares with its wake group in place of all its activity. Its
+// connections are left out: members keep them open for as long as they run, as a worker does to its Redis, so the
+// group would never sleep.
+type SharedActivity struct {
+	LastRequestAt time.Time // when its last HTTP request ended
+	LastWakeAt    time.Time // the last wake that no other member can have caused
+}
+
+// WakeGroupID returns the function's wake group, whose Name is empty if it is in none.
+func (f *Function) WakeGroupID() function.GroupID {
+	return function.GroupID{Namespace: f.Namespace, Name: f.Spec.WakeGroup}
+}
+
+// shareNeeds merges the needs of functions into those that wake together with them: the members of their wake group,
+// and the functions that wake with any other. Only a function's own need is shared, so none keeps itself awake.
+func (ev *Evaluator) shareNeeds(functions []*Function) {
+	var anyFunctionNeed wakeNeed
+	groupNeeds := map[function.GroupID]wakeNeed{}
+	for _, f := range functions {
+		anyFunctionNeed.merge(f.Name, ev.needs[f.Name], "")
+		if id := f.WakeGroupID(); id.Name != "" && !f.HasInvalidConfig {
+			need := groupNeeds[id]
+			need.merge(f.Name, ev.needForGroup(*f), "")
+			groupNeeds[id] = need
+		}
+	}
+	for _, f := range functions {
+		if id := f.WakeGroupID(); id.Name != "" {
+			ev.adoptNeed(f, groupNeeds[id], "a member of its wake group "+id.Name)
+		}
+		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest {
+			ev.adoptNeed(f, anyFunctionNeed, "any function")
+		}
+	}
+}
+
+// adoptNeed merges shared into the need of f. sources describes the functions that shared comes from.
+func (ev *Evaluator) adoptNeed(f *Function, shared wakeNeed, sources string) {
+	if f.Paused || shared.sourceFunction == f.Name {
+		return
+	}
+	need := ev.needs[f.Name]
+	need.merge(shared.sourceFunction, shared, "it wakes whenever "+sources+" is active, and "+shared.sourceFunction+" is")
+	ev.needs[f.Name] = need
+}
+
+// needForGroup returns the part of f's own need that its wake group shares. Starting and becoming ready are left out,
+// or a member that keeps crashing would keep the others awake.
+func (ev *Evaluator) needForGroup(f Function) wakeNeed {
+	f.DiscoveredOrStartedAt = time.Time{}
+	f.ReadySince = time.Time{}
+	if shared := f.SharedActivity; shared != nil {
+		calls := f.OpenCalls
+		f.OpenCalls = OpenCalls{
+			InFlight:           max(0, calls.InFlight-calls.Connections),
+			WaitingForReplica:  max(0, calls.WaitingForReplica-calls.Connections),
+			AsyncAndEventCalls: calls.AsyncAndEventCalls,
+		}
+		f.LastKnownActivityAt = shared.LastRequestAt
+		f.LastObservedActivityAt = shared.LastRequestAt
+		f.LastWakeRequestAt = shared.LastWakeAt
+	}
+	return ev.ownNeed(&f)
+}
+
+// SharedWakes selects those wakes of a function with a TCP port that wake its group. The zero value is ready to use.
+type SharedWakes struct{ lastSeenAt, lastSharedAt time.Time }
+
+// Observe takes the time of the function's latest wake, and returns that of the latest one to share. peersRanUntil is
+// when another member last had a replica. A wake before then may be that member reconnecting while it stops.
+func (w *SharedWakes) Observe(wakeAt, peersRanUntil time.Time) time.Time {
+	isRepetition := wakeAt.Before(w.lastSeenAt.Add(WakeTTL))
+	if !isRepetition && wakeAt.After(peersRanUntil) {
+		w.lastSharedAt = wakeAt
+	}
+	w.lastSeenAt = latestTime(w.lastSeenAt, wakeAt)
+	return w.lastSharedAt
+}
