@@ -18,7 +18,7 @@ const maxReportedExits = 3
 
 // prefixedProcessName returns the supervisor's name for an entry under "processes" in the manifest, a program
 // that runs all the time. The prefix keeps its log and pid files apart from those of SlimFaas' own programs.
-func prefixedProcessName(name string) string { return "process-" + name }
+func prefixedProcessName(name string) string { return wire.LocalHelperPrefix + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it according to its restart
 // policy. port is 0 if the process has none.
@@ -26,6 +26,7 @@ func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 	r := s.newRestarter(prefixedProcessName(proc.Name), proc.Restart, func() process.Spec {
 		return s.processSpec(proc, port)
 	})
+	r.isHelper = true
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
 		// The owner tells the user which process a message is about.
 		switch owner := notice.ProcessOwner(proc.Name); {
@@ -70,6 +71,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 	return process.Spec{
 		Name: prefixedProcessName(proc.Name), Argv: argv, Dir: proc.Dir, Env: envList(env),
 		Owner: notice.ProcessOwner(proc.Name), GracePeriod: cmp.Or(proc.ShutdownTimeout, processGracePeriod), OpenStdin: true,
+		OutputTailBytes: process.ExplainedOutputBytes,
 	}
 }
 

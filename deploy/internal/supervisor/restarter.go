@@ -20,6 +20,8 @@ const (
 	backoffResetUptime = 10 * time.Second
 	// maxErrorLineBytes limits the last line of output that is quoted when a process fails.
 	maxErrorLineBytes = 2_000
+	// maxRecoveryUptime is the longest that a helper process must run until its last crash is no longer reported.
+	maxRecoveryUptime = 5 * time.Minute
 )
 
 // restarter keeps one process running: one of SlimFaas' own programs (edge, queue or scaler), or an entry
@@ -44,6 +46,12 @@ type restarter struct {
 	// whether it will be started again. It may be nil.
 	onExit func(reason string, exitCount int, willRestart bool)
 
+	// A helper is one of the user's processes. Its failure, the reason for its last crash, is published until it has
+	// run for recoveryUptime. Only run uses those two.
+	isHelper       bool
+	failure        string
+	recoveryUptime time.Duration
+
 	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
 
 	stopCh chan struct{}  // closed by shutdown
@@ -57,10 +65,11 @@ func (r *restarter) shutdown() {
 }
 
 func (r *restarter) run() {
+	defer r.publishStatus(wire.LocalComponent{Name: r.name})
 	delay, exitCount := minRestartDelay, 0
 	for {
 		startedAt := time.Now()
-		reason, failed, stopped := r.runOnce()
+		reason, failed, stopped := r.runOnce(exitCount)
 		if stopped || time.Since(startedAt) > backoffResetUptime {
 			delay, exitCount = minRestartDelay, 0
 		}
@@ -68,6 +77,12 @@ func (r *restarter) run() {
 			exitCount++
 			willRestart := r.policy == manifest.RestartAlways || r.policy == manifest.RestartOnFailure && failed
 			r.log.Warn("process exited", "process", r.name, "reason", reason, "again", willRestart)
+			r.failure = ""
+			if r.isHelper && (failed || exitCount >= maxReportedExits) {
+				r.failure = reason
+				r.recoveryUptime = min(max(2*time.Since(startedAt), backoffResetUptime), maxRecoveryUptime)
+			}
+			r.publishStatus(wire.LocalComponent{Name: r.name, Failure: r.failure})
 			if r.onExit != nil {
 				r.onExit(reason, exitCount, willRestart)
 			}
@@ -93,8 +108,8 @@ func (r *restarter) run() {
 
 // runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart, which sets
 // stopped. Otherwise reason describes the exit, and failed is set if the process could not start or did not
-// exit with status 0.
-func (r *restarter) runOnce() (reason string, failed, stopped bool) {
+// exit with status 0. exitCount is the number of exits in quick succession so far.
+func (r *restarter) runOnce(exitCount int) (reason string, failed, stopped bool) {
 	select {
 	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
 	default:
@@ -103,20 +118,42 @@ func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	if err != nil {
 		return err.Error(), true, false
 	}
-	r.publishStatus(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true})
-	defer r.publishStatus(wire.LocalComponent{Name: r.name})
-	select {
-	case <-p.Done():
-		// An exit code of 128 or more means that a signal killed the process.
-		if r.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
-			r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), maxErrorLineBytes))
-		}
-		return p.ExitDescription(), p.Failed(), false
-	case <-r.stopCh:
-	case <-r.restartRequested:
+	if !r.awaitExit(p) {
+		p.Stop(r.forceStopCh)
+		r.failure = ""
+		r.publishStatus(wire.LocalComponent{Name: r.name})
+		return "", false, true
 	}
-	p.Stop(r.forceStopCh)
-	return "", false, true
+	// An exit code of 128 or more means that a signal killed the process.
+	if r.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
+		r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), maxErrorLineBytes))
+	}
+	keepsExiting := r.policy == manifest.RestartAlways && exitCount+1 >= maxReportedExits
+	if r.isHelper && (p.Failed() || p.LeftDescendants() || keepsExiting) {
+		return p.ExplainExit(keepsExiting), p.Failed(), false
+	}
+	return p.ExitDescription(), p.Failed(), false
+}
+
+// awaitExit publishes that p is alive, and waits until it exits. It returns false if p is to be stopped.
+func (r *restarter) awaitExit(p *process.Process) bool {
+	var recovered <-chan time.Time
+	if r.failure != "" {
+		recovered = time.After(r.recoveryUptime)
+	}
+	for {
+		r.publishStatus(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true, Failure: r.failure})
+		select {
+		case <-recovered:
+			r.failure = ""
+		case <-p.Done():
+			return true
+		case <-r.stopCh:
+			return false
+		case <-r.restartRequested:
+			return false
+		}
+	}
 }
 
 // shutdownAll shuts down the restarters concurrently.

@@ -569,6 +569,7 @@ func (a *App) tableDigest() *wire.TableDigest {
 	d := a.functionTable.Digest()
 	if leader := a.tableFollower.Leader(); leader != nil {
 		d.Leader, d.LeaderApi = leader.GetLeader(), leader.GetLeaderApi()
+		d.HelperFailures = leader.GetHelperFailures()
 	}
 	return d
 }

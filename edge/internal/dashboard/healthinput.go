@@ -23,6 +23,7 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 		NoLeadingScaler:        system.ScalerLeader == "" && now.Sub(c.StartedAt) > scalerDiscoveryTimeout,
 		// These functions have waiting calls, but their namespace is not one that the scaler watches.
 		UnwatchedFunctions: queueStats.GetUnwatched(),
+		HelperFailures:     c.FunctionTableDigest().GetHelperFailures(),
 	}
 	for _, m := range queueStats.GetMembers() {
 		input.QueueNodes = append(input.QueueNodes, health.Node{

@@ -96,7 +96,7 @@ var checks = []struct {
 	{"versions", nil, checkVersions},
 	{"queue", []Kind{FunctionTableNotSynced, NoQueueLeader, NodeDown}, checkQueue},
 	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
-	{"functions", []Kind{Crashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
+	{"functions", []Kind{Crashing, HelperCrashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
 	{"async calls", []Kind{StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkAsyncCalls},
 	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
 	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},

@@ -8,6 +8,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Kind identifies a type of issue. The values appear as metric labels, so they must not change.
@@ -20,6 +22,7 @@ const (
 	NoLeadingScaler        Kind = "no-scaler"
 	Crashing               Kind = "crashing"
 	InvalidAnnotations     Kind = "broken"
+	HelperCrashing         Kind = "helper-crashing"
 	CallsFailing           Kind = "failing"
 	SlowStart              Kind = "slow-start"
 	CallsStuck             Kind = "stuck"
@@ -38,6 +41,7 @@ const (
 // first.
 var KindsBySeverity = []Kind{
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
+	HelperCrashing,
 	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, StreamFull, StreamRefused, StreamExpired, DeadLetters,
 	StoreFull, NamespaceNotWatched,
 }
@@ -67,6 +71,7 @@ type Issue struct {
 	StallCause string `json:"-"`
 
 	deadLetterCount uint64 // set only for the kind DeadLetters
+	helper          string // set only for the kind HelperCrashing
 	startTimedOut   bool   // set only for the kind Crashing
 }
 
@@ -77,6 +82,7 @@ type Input struct {
 	// and replicas (the function table), a leader among the queue nodes, or a leader among the scalers.
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler bool
 
+	HelperFailures     []*wire.HelperFailure
 	QueueNodes         []Node
 	LateSchedules      []LateSchedule
 	Functions          []Function
@@ -99,6 +105,7 @@ func Find(input Input, now time.Time) []Issue {
 			}
 		}
 	}
+	issues = append(issues, findCrashedHelpers(input.HelperFailures)...)
 	issues = append(issues, findFullStore(input.FullStore)...)
 	issues = append(issues, findUnwatchedNamespaces(input.UnwatchedFunctions)...)
 	issues = append(issues, findStreamIssues(input.StreamProblems)...)

@@ -32,6 +32,7 @@ func Summarize(issues []Issue) []Issue {
 // is the number of issues that were merged.
 var mergedTextFormats = map[Kind]string{
 	Crashing:           "%d functions are crashing.",
+	HelperCrashing:     "%d helper processes have crashed.",
 	InvalidAnnotations: "%d functions have an invalid configuration.",
 	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
 	SlowStart:          "%d functions are not ready.",
@@ -48,7 +49,8 @@ func mergeIssues(sameKind []Issue) Issue {
 	var names []string
 	var deadLetterCount uint64
 	for _, issue := range sameKind {
-		names, deadLetterCount = append(names, cmp.Or(issue.Function, issue.Job)), deadLetterCount+issue.deadLetterCount
+		names = append(names, cmp.Or(issue.Function, issue.Job, issue.helper))
+		deadLetterCount += issue.deadLetterCount
 	}
 	mostSevere := sameKind[0]
 	issue := Issue{Kind: mostSevere.Kind, Severity: mostSevere.Severity, Remedy: mostSevere.Remedy}

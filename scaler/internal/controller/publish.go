@@ -10,6 +10,7 @@ import (
 // a record.
 func (t *leaderTerm) publishDigest() {
 	if digest := t.Publisher.Digest(); digest != nil && t.holdsLock() {
+		digest.HelperFailures = t.Workloads.HelperFailures()
 		t.publish(wire.SubjectDigest, digest)
 	}
 }

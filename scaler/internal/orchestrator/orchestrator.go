@@ -207,6 +207,8 @@ type Worker struct {
 type Component struct {
 	Name  string
 	Alive bool
+	// Failure says why a helper process of a local manifest has crashed, or is empty.
+	Failure string
 }
 
 // ScaleRequest asks for a number of replicas.

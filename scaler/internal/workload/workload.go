@@ -124,6 +124,7 @@ type Set struct {
 	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
 	disconnected        disconnectedFunctions
 	componentAlive      map[string]bool
+	helperFailures      map[string]string // see orchestrator.Component.Failure
 	synced              bool
 	watchConnected      bool
 	watchGeneration     int
@@ -146,6 +147,7 @@ var _ orchestrator.Sink = (*Set)(nil)
 func New(now func() time.Time, log *slog.Logger) *Set {
 	return &Set{
 		now: now, log: log, byKey: map[string]*Function{}, deleted: map[string]*Function{}, componentAlive: map[string]bool{},
+		helperFailures: map[string]string{},
 	}
 }
 
@@ -240,8 +242,9 @@ func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 		s.byKey[workloads[i].Key] = s.newFunction(old[workloads[i].Key], workloads[i])
 	}
 	s.componentAlive = make(map[string]bool, len(components))
+	clear(s.helperFailures)
 	for _, component := range components {
-		s.componentAlive[component.Name] = component.Alive
+		s.setComponent(component)
 	}
 	s.synced, s.watchConnected = true, true
 	s.watchGeneration++
@@ -268,7 +271,7 @@ func (s *Set) WorkloadDeleted(key string) {
 func (s *Set) ComponentChanged(component orchestrator.Component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.componentAlive[component.Name] = component.Alive
+	s.setComponent(component)
 	s.invalidateSnapshot()
 }
 

@@ -31,7 +31,7 @@ const (
 	shutdownTimeout = time.Minute
 	// processPrefix precedes the name of a manifest's process in the supervisor's events and log files. Such
 	// a process is a helper that runs beside the functions, such as a Procfile's worker.
-	processPrefix = "process-"
+	processPrefix = wire.LocalHelperPrefix
 )
 
 // session is one run of `slimfaas up` for a project, the directory of an application. It joins a stack (the

@@ -115,6 +115,7 @@ type Process struct {
 	stopSignal                   syscall.Signal
 	stopRequested, killRequested notify.Signal // requests to shut down, with and without the grace period
 	wasStopped                   bool          // Stop was called before it exited; valid once done is closed
+	leftDescendants              bool          // some outlived its own exit; valid once done is closed
 	killReport                   string        // describes a SIGKILL after the grace period; valid once done is closed
 
 	outputDone chan struct{} // closed when all of its output has been read

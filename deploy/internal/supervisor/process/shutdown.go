@@ -46,6 +46,7 @@ func (p *Process) supervise(spec Spec) {
 	case <-p.exited:
 	}
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
+	p.leftDescendants = !p.wasStopped && t.refresh() && len(t.members) > 0
 	if t.terminate(spec.GracePeriod) {
 		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", t, spec.GracePeriod,
 			unix.SignalName(p.stopSignal))

@@ -19,7 +19,6 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -29,7 +28,7 @@ var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 // The last outputTailBytes of a process's output are kept. If it exits by itself, an error line from them, up
 // to maxReasonBytes long, becomes part of the reported reason.
 const (
-	outputTailBytes = 16 << 10
+	outputTailBytes = process.ExplainedOutputBytes
 	maxReasonBytes  = 300
 )
 
@@ -150,11 +149,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 			return processOutcome{conflict: conflict}
 		}
 	}
-	reason := p.ExitDescription()
-	if errorLine := printable.ErrorLine(string(output), maxReasonBytes); errorLine != "" {
-		reason += fmt.Sprintf(", last error: %q", errorLine)
-	}
-	return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
+	return processOutcome{reason: p.ExplainExit(!m.health.wasEverReady), wasReady: m.health.wasEverReady}
 }
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long. The edge recognizes

@@ -163,9 +163,7 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 		w.setStoppingReplicas(event.Name, event.Workload)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			w.snapshotComponents[event.Component.Name] = orchestrator.Component{
-				Name: event.Component.Name, Alive: event.Component.Alive,
-			}
+			w.snapshotComponents[event.Component.Name] = componentFromWire(event.Component)
 		}
 	case wire.LocalEventSynced:
 		w.snapshotDelivered = true
@@ -210,9 +208,13 @@ func (w *workloadEventHandler) forwardEvent(event wire.LocalEvent) {
 		w.sink.WorkloadDeleted(event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			w.sink.ComponentChanged(orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive})
+			w.sink.ComponentChanged(componentFromWire(event.Component))
 		}
 	}
+}
+
+func componentFromWire(src *wire.LocalComponent) orchestrator.Component {
+	return orchestrator.Component{Name: src.Name, Alive: src.Alive, Failure: src.Failure}
 }
 
 // mapValues returns the values in the order of their keys. A function app is thus seen before app.photos, and gets a
