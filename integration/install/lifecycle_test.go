@@ -183,7 +183,7 @@ func TestEnvFileIsReadAtEveryStart(t *testing.T) {
 	up.awaitEvent("job #new .", 1)
 
 	writeFile(t, up.dir, "Procfile", "web: slimfaas files .\n")
-	up.awaitOutput("Procfile has changed.*run `slimfaas up` again")
+	up.awaitOutput("Procfile has changed.*run `slimfaas up --reload`")
 }
 
 func TestDetachAndDown(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -43,9 +44,8 @@ type clientSet struct {
 	sessionByName   map[nameEntry]*clientSession // the client that currently uses each name
 }
 
-// clientSession holds the names of one client's functions, jobs and processes.
+// clientSession owns the names of one client's functions, jobs and processes.
 type clientSession struct {
-	names     []nameEntry
 	isLeaving bool // the client has disconnected, but its processes may still be running
 }
 
@@ -95,45 +95,45 @@ func (c *clientSet) removeClient(session *clientSession) (stackContinues bool) {
 	return !c.stackIsStopping
 }
 
-// releaseNames frees the names of a session. Its processes must have exited.
-func (c *clientSet) releaseNames(session *clientSession) {
+// releaseNames frees those names of a session for which shouldRelease is true. Their processes must have exited.
+func (c *clientSet) releaseNames(session *clientSession, shouldRelease func(nameEntry) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, name := range session.names {
-		delete(c.sessionByName, name)
-	}
+	maps.DeleteFunc(c.sessionByName, func(entry nameEntry, owner *clientSession) bool {
+		return owner == session && shouldRelease(entry)
+	})
 }
 
 // acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
 // place. The returned map is indexed by kind ("function", "job" or "process") and declared name, and holds
-// the assigned name. It waits for names whose client is leaving, and fails for names that are in use.
+// the assigned name. It waits for names whose client is leaving, and fails for names that another session uses.
 func (c *clientSet) acquireNames(
-	ctx context.Context, projectDir string, projectParts *manifest.Parts,
-) (*clientSession, map[string]map[string]string, error) {
+	ctx context.Context, session *clientSession, projectDir string, projectParts *manifest.Parts,
+) (map[string]map[string]string, error) {
 	for {
-		session, assignedNames, err := c.tryAcquireNames(projectDir, projectParts)
-		if session != nil || err != nil {
-			return session, assignedNames, err
+		assignedNames, err := c.tryAcquireNames(session, projectDir, projectParts)
+		if assignedNames != nil || err != nil {
+			return assignedNames, err
 		}
 		if !notify.Sleep(ctx, pollInterval) {
-			return nil, nil, fmt.Errorf("waiting for the previous session to stop: %w", ctx.Err())
+			return nil, fmt.Errorf("waiting for the previous session to stop: %w", ctx.Err())
 		}
 	}
 }
 
-// tryAcquireNames is one attempt of acquireNames. It returns a nil session and no error if it has to wait.
+// tryAcquireNames is one attempt of acquireNames. It returns nil and no error if it has to wait.
 func (c *clientSet) tryAcquireNames(
-	projectDir string, projectParts *manifest.Parts,
-) (*clientSession, map[string]map[string]string, error) {
+	session *clientSession, projectDir string, projectParts *manifest.Parts,
+) (map[string]map[string]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.names.pruneMissingProjects(func(entry nameEntry) bool { return c.sessionByName[entry] != nil })
-	session := &clientSession{}
+	var entries []nameEntry
 	assignedNames := map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
 	assign := func(kind, declared string) {
 		assigned := c.names.assign(kind, projectDir, declared)
 		assignedNames[kind][declared] = assigned
-		session.names = append(session.names, nameEntry{
+		entries = append(entries, nameEntry{
 			Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared,
 		})
 	}
@@ -146,22 +146,23 @@ func (c *clientSet) tryAcquireNames(
 	for i := range projectParts.Processes {
 		assign(processKind, projectParts.Processes[i].Name)
 	}
-	for _, entry := range session.names {
+	for _, entry := range entries {
 		if owner := c.sessionByName[entry]; owner != nil && owner.isLeaving {
-			return nil, nil, nil
-		} else if owner != nil {
-			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
+			return nil, nil
+		} else if owner != nil && owner != session {
+			return nil, fmt.Errorf("the %s %s of %s %w: apply an edit with `slimfaas up --reload`, "+
+				"stop it with `slimfaas down`, or choose another name with --name",
 				entry.Kind, entry.DeclaredName, projectDir, localapi.ErrAlreadyRunning)
 		}
 	}
 	if err := c.names.write(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	for _, entry := range session.names {
+	for _, entry := range entries {
 		c.sessionByName[entry] = session
 	}
 	projectParts.Rename(assignedNames[functionKind], assignedNames[jobKind], assignedNames[processKind])
-	return session, assignedNames, nil
+	return assignedNames, nil
 }
 
 // Join implements localapi.Joins. It adds the project of one `slimfaas up` command to the stack, runs it
@@ -181,26 +182,32 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	if request.ExactNames {
 		conflictReasons = s.reclaimNames(ctx, request, projectParts.Functions)
 	}
-	session, assignedNames, err := s.clients.acquireNames(ctx, request.Folder, &projectParts)
+	session := &clientSession{}
+	assignedNames, err := s.clients.acquireNames(ctx, session, request.Folder, &projectParts)
 	if err != nil {
 		s.clients.removeClient(nil)
 		return err
 	}
-	defer s.clients.releaseNames(session)
+	defer s.clients.releaseNames(session, func(nameEntry) bool { return true })
 	s.opts.Log.Info("client attached", "folder", request.Folder)
 	reservedPorts, err := s.reserveEdgePorts(projectParts.Functions, request.Port)
-	defer s.releaseEdgePorts(reservedPorts)
+	joined := &project{
+		request: request, session: session, functions: projectParts.Functions, names: assignedNames[functionKind],
+		ports: reservedPorts,
+	}
+	defer func() { s.releaseEdgePorts(joined.ports) }()
 	if err != nil {
 		s.clients.removeClient(session)
 		return err
 	}
 	processes, err := s.startProject(projectParts)
 	if err == nil {
+		sessionID := s.allowReloads(joined)
 		send(wire.LocalJoined{
 			Type: wire.LocalJoinEventAccepted, Names: assignedNames[functionKind], Processes: assignedNames[processKind],
 			Jobs:    assignedNames[jobKind],
 			Renamed: s.clients.explainRenames(assignedNames[functionKind], conflictReasons),
-			URL:     s.url, Dashboard: s.internalURL(),
+			URL:     s.url, Dashboard: s.internalURL(), Session: sessionID,
 			// clientMessages are the notes that every client prints, whatever its project.
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
@@ -218,6 +225,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			}
 			err = fmt.Errorf("the stack is stopping: %w", err)
 		}
+		projectParts.Functions = s.endReloads(sessionID)
 	}
 	s.opts.Log.Info("client detached", "folder", request.Folder)
 	if s.clients.removeClient(session) && s.lifetimeCtx.Err() == nil {
@@ -257,15 +265,8 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 			}
 		}
 	}
-	// The fleet runs the replicas of all functions, except that the user runs those with a DebugURL.
-	if err := s.fleet.Add(projectParts.Functions); err != nil {
+	if err := s.startFunctions(projectParts.Functions); err != nil {
 		return nil, err
-	}
-	for _, f := range projectParts.Functions { // start them now: the user wants to see the application run
-		if f.DebugURL == "" && !startsThroughScaler(f) && !s.plan.stateDir.isPaused(f.Name) {
-			// Join wakes the others later.
-			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
-		}
 	}
 	if err := s.jobRunner.Add(projectParts.Jobs); err != nil {
 		s.stopProject(manifest.Parts{Functions: projectParts.Functions}, nil)
@@ -287,12 +288,24 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 	return processes, nil
 }
 
+// startFunctions adds functions to the fleet, and starts those that do not need the scaler for that.
+func (s *stack) startFunctions(functions []manifest.Function) error {
+	// The fleet runs the replicas of all functions, except that the user runs those with a DebugURL.
+	if err := s.fleet.Add(functions); err != nil {
+		return err
+	}
+	for _, f := range functions { // start them now: the user wants to see the application run
+		if f.DebugURL == "" && !startsThroughScaler(f) && !s.plan.stateDir.isPaused(f.Name) {
+			// The caller wakes the others later.
+			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
+		}
+	}
+	return nil
+}
+
 // stopProject stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
 func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter) {
-	var functions, jobs []string
-	for i := range projectParts.Functions {
-		functions = append(functions, projectParts.Functions[i].Name)
-	}
+	var jobs []string
 	for i := range projectParts.Jobs {
 		jobs = append(jobs, projectParts.Jobs[i].Name)
 	}
@@ -303,7 +316,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.processes = slices.DeleteFunc(s.processes, func(r *restarter) bool { return slices.Contains(processes, r) })
 	s.mu.Unlock()
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
-	s.fleet.Remove(functions, func() {
+	s.fleet.Remove(functionNames(projectParts.Functions), func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
 		// Private functions cannot be waited for, because the edges omit them from the list that pollEdges

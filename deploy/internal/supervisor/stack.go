@@ -140,6 +140,7 @@ func (s *stack) serve(ctx context.Context, token string) error {
 		}
 		// Joins handles the clients' requests to add a project.
 		options.Joins = s
+		options.Reload = s.reload
 	}
 	listener, err := localapi.Listen(s.plan.stateDir.dir, 0o600)
 	if err != nil {
@@ -259,8 +260,9 @@ type stack struct {
 
 	edgePortsMu sync.Mutex // serializes reserveEdgePorts
 
-	mu       sync.Mutex // guards stopping, and guards processes while the stack runs
+	mu       sync.Mutex // guards stopping and projects, and guards processes while the stack runs
 	stopping bool
+	projects map[string]*project // those that can be reloaded, by session ID
 }
 
 func newStack(
@@ -286,6 +288,7 @@ func newStack(
 			acceptsClients:  o.AcceptClients,
 		},
 		portAllocator: ports.NewAllocator(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
+		projects: map[string]*project{},
 	}
 	functions := m.Functions
 	if o.DockerDriverDir == "" {

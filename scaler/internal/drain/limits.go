@@ -19,7 +19,7 @@ const (
 	Override // an operator has set a lower replica count
 	Autoscale
 	Watch   // slimfaas up --watch has seen a file change
-	Removal // one slimfaas up has ended while others keep the stack running
+	Removal // one slimfaas up has ended while others keep the stack running, or reloads the function
 )
 
 // String names the reason so that it can follow the word "for".
@@ -27,7 +27,7 @@ func (r Reason) String() string {
 	return [...]string{
 		Sleep: "sleep", GroupSwitch: "a switch in its exclusive group", Restart: "a restart", RollingRestart: "a restart",
 		Pause: "a pause", Override: "a scale-in by an operator", Autoscale: "autoscaling", Watch: "a restart by --watch",
-		Removal: "the end of its `slimfaas up`",
+		Removal: "the end of its `slimfaas up` or a reload",
 	}[r]
 }
 

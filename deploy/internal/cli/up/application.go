@@ -23,7 +23,7 @@ type application struct {
 	generatedManifest []byte                   // the generated manifest; nil if it was read from a file
 	commandOrigins    map[string]commandOrigin // by function name
 	// definitionFiles are the absolute paths of the files that define the application, such as the manifest
-	// or the Procfile. They are read only at startup, and need not exist.
+	// or the Procfile. They are read at startup and by a reload, and need not exist.
 	definitionFiles []string
 	// namesAreExplicit is set if the user chose the names of the functions, with --name or in a manifest.
 	namesAreExplicit bool

@@ -63,4 +63,17 @@ func functionURLs(goos, name string, spec *function.Specification, entryURL stri
 	return urls
 }
 
+// configuredHostURLs returns the URLs for the entries of SlimFaas/Host, except those in printedURLs.
+func configuredHostURLs(spec *function.Specification, entryURL string, printedURLs []string) (urls []string) {
+	for _, host := range spec.Hosts {
+		if url := hostURL(entryURL, host); !slices.Contains(printedURLs, url) {
+			urls = append(urls, url)
+		}
+	}
+	for _, entry := range spec.HostPaths {
+		urls = append(urls, hostURL(entryURL, entry.Host)+"/"+entry.Path)
+	}
+	return urls
+}
+
 func isHTTPURL(url string) bool { return strings.HasPrefix(url, "http") }

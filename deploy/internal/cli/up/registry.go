@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
@@ -23,11 +24,16 @@ const (
 	readyExt    = ".ready"
 )
 
+// socketDirExt is the extension of the directory with a session's socket, to which `up --reload` connects.
+const socketDirExt = ".socket"
+
 // sessionRecord is the content of a session's file.
 type sessionRecord struct {
 	ProjectDir string `json:"folder"`        // the directory of the manifest or the application
 	WorkingDir string `json:"workingDir"`    // where `up` was run; -f can make it differ from ProjectDir
 	LogFile    string `json:"log,omitempty"` // where a detached session writes its output
+	// Args are its flags, in the form of backgroundArgs. A release that cannot reload does not record them.
+	Args []string `json:"args,omitempty"`
 }
 
 // openRegistry returns the current user's registry. It does not create the directory.
@@ -95,6 +101,7 @@ func (r *registration) remove() {
 	for _, ext := range []string{startingExt, readyExt} {
 		_ = os.Remove(r.registry.path(os.Getpid(), ext)) // only one of them exists
 	}
+	_ = os.RemoveAll(r.registry.path(os.Getpid(), socketDirExt))
 	r.file.Close()
 }
 
@@ -134,6 +141,7 @@ func (r sessionRegistry) listRunning() ([]runningSession, error) {
 		}
 		if !isLocked {
 			_ = os.Remove(file.Name()) // another command may have removed it already
+			_ = os.RemoveAll(strings.TrimSuffix(file.Name(), filepath.Ext(file.Name())) + socketDirExt)
 		}
 		file.Close()
 	}

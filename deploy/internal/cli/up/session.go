@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -13,9 +14,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -43,10 +46,13 @@ type session struct {
 	projectDir string
 	environ    []string
 	watchFiles bool
-	port       int  // the value of --port
-	isDetached bool // it runs in the background, for `up -d`
+	port       int // the value of --port
 	printer    *printer
 	onReady    func() // called once the addresses are printed
+
+	loadApplication func() (*application, error) // reads app again
+	reloadRequests  chan chan<- wire.LocalJoined // each is the channel for its response
+	showsNotice     atomic.Pointer[func(line string) bool]
 
 	logFollower    *logFollower
 	client         *localapi.Client
@@ -57,20 +63,11 @@ type session struct {
 // run joins the stack and stays until ctx is done or the supervisor rejects the project. It restarts a
 // supervisor that has crashed.
 func (s *session) run(ctx context.Context) error {
-	// A manifest's parts are its functions, jobs and processes.
-	encodedParts, err := json.Marshal(s.app.manifest.Parts())
-	if err != nil {
-		return fmt.Errorf("encoding the application: %w", err)
-	}
-	request := wire.LocalJoin{
-		// ExactNames asks for the names that the user chose, even if another project has used them before.
-		Folder: s.projectDir, Environ: s.environ, Parts: encodedParts, ExactNames: s.app.namesAreExplicit,
-		Port: s.port,
-	}
 	s.logFollower = newLogFollower(ctx, s.location.stateDir)
 	defer s.logFollower.close()
 	var lastCrashAt, unavailableSince time.Time
 	for {
+		var err error
 		s.client, err = s.location.connectOrStart(ctx, s.environ)
 		if err != nil {
 			if ctx.Err() != nil {
@@ -79,7 +76,7 @@ func (s *session) run(ctx context.Context) error {
 			return err
 		}
 		joinStartedAt := time.Now()
-		err := s.join(ctx, request)
+		err = s.join(ctx)
 		var rejection *localapi.JoinRejectedError
 		switch {
 		case ctx.Err() != nil:
@@ -107,7 +104,17 @@ func (s *session) run(ctx context.Context) error {
 }
 
 // join adds the project to the stack, and returns when the connection to the supervisor ends.
-func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
+func (s *session) join(ctx context.Context) error {
+	// A manifest's parts are its functions, jobs and processes.
+	encodedParts, err := json.Marshal(s.app.manifest.Parts())
+	if err != nil {
+		return fmt.Errorf("encoding the application: %w", err)
+	}
+	request := wire.LocalJoin{
+		// ExactNames asks for the names that the user chose, even if another project has used them before.
+		Folder: s.projectDir, Environ: s.environ, Parts: encodedParts, ExactNames: s.app.namesAreExplicit,
+		Port: s.port,
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -119,8 +126,7 @@ func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
 		case wire.LocalJoinEventReady:
 			s.joinResult.PortURLs, s.joinResult.Notes = reply.PortURLs, append(s.joinResult.Notes, reply.Notes...)
 			s.printSummary()
-			wg.Go(func() { s.reportManifestEdits(ctx) })
-			wg.Go(func() { s.streamOutput(ctx) })
+			wg.Go(func() { s.followAndReload(ctx) })
 		}
 	})
 }
@@ -134,36 +140,15 @@ func (s *session) printSummary() {
 	for _, note := range s.joinResult.Notes {
 		s.printer.printf("%s", note)
 	}
-	var names []string
 	for _, f := range s.app.manifest.Functions {
-		name, origin := s.assignedName(f.Name), s.app.commandOrigins[f.Name]
-		names = append(names, name)
-		if name != f.Name {
-			s.printer.printf("%s runs as %s: %s",
-				f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another directory uses that name"))
-		}
-		functionSummary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)
-		if f.DebugURL != "" {
-			functionSummary = name + " is at " + f.DebugURL
-		} else if f.Spec.ReplicasMin == 0 {
-			functionSummary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
-		}
-		urls := functionURLs(runtime.GOOS, name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
-		if len(urls) > 0 {
-			functionSummary, urls = functionSummary+": "+urls[0], urls[1:]
-		}
-		s.printer.printf("%s", functionSummary)
-		if len(urls) > 0 {
-			s.printer.printf("  also at %s", strings.Join(urls, " and "))
-		}
+		s.printer.printf("%s", strings.Join(s.describeFunction(f), "\n"))
 		// Without any note, only a supervisor of an earlier release leaves all ports closed.
 		if len(f.Spec.Listen) > 0 && len(s.joinResult.PortURLs)+len(s.joinResult.Notes) == 0 {
 			s.printer.printf("warning: the running stack is of an earlier release, and opens no port for %s. "+
-				"To replace it, stop every `slimfaas up`, then start them again", name)
+				"To replace it, stop every `slimfaas up`, then start them again", s.assignedName(f.Name))
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		names = append(names, s.assignedName(p.Name))
 		s.printer.printf("%s runs alongside: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
 	}
 	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
@@ -171,8 +156,45 @@ func (s *session) printSummary() {
 		s.printer.printf("warning: this directory joined a stack of an earlier release, which lets other web sites call " +
 			"your applications and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
 	}
-	s.printer.setPrefixWidthFor(names)
+	s.sizeOutputPrefix()
 	s.onReady()
+}
+
+// describeFunction returns the lines with a function's command and URLs.
+func (s *session) describeFunction(f manifest.Function) (lines []string) {
+	name := s.assignedName(f.Name)
+	if name != f.Name {
+		lines = append(lines, fmt.Sprintf("%s runs as %s: %s",
+			f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another directory uses that name")))
+	}
+	origin := s.app.commandOrigins[f.Name]
+	summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)
+	if f.DebugURL != "" {
+		summary = name + " is at " + f.DebugURL
+	} else if f.Spec.ReplicasMin == 0 {
+		summary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
+	}
+	urls := functionURLs(runtime.GOOS, name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
+	if len(urls) > 0 {
+		summary += ": " + urls[0]
+	}
+	lines = append(lines, summary)
+	if len(urls) > 1 {
+		lines = append(lines, "  also at "+strings.Join(urls[1:], " and "))
+	}
+	if hosts := configuredHostURLs(&f.Spec, s.joinResult.URL, urls); len(hosts) > 0 {
+		lines = append(lines, "  by host name at "+strings.Join(hosts, " and "))
+	}
+	return lines
+}
+
+// sizeOutputPrefix makes room for the names of all functions and processes before the lines of their output.
+func (s *session) sizeOutputPrefix() {
+	names := slices.Collect(maps.Values(s.joinResult.Names))
+	for _, p := range s.app.manifest.Processes {
+		names = append(names, cmp.Or(s.joinResult.Processes[p.Name], p.Name))
+	}
+	s.printer.setPrefixWidthFor(names)
 }
 
 // supervisorIsOutdated reports whether the supervisor is from an earlier release of SlimFaas, which shows in
@@ -194,8 +216,9 @@ func hostURL(url, host string) string {
 	return scheme + "://" + host + rest[strings.LastIndexByte(rest, ':'):]
 }
 
-// streamOutput prints the applications' output, and when they sleep, wake and fail, until ctx is done.
-func (s *session) streamOutput(ctx context.Context) {
+// streamOutput prints the applications' output, and when they sleep, wake and fail, until ctx is done. trackers
+// outlive it, so that a reload repeats no message.
+func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusTracker) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	s.showNotices()
@@ -207,9 +230,12 @@ func (s *session) streamOutput(ctx context.Context) {
 	}
 	// A tracker turns the state changes of one function into messages. reportedStates shares the latest state
 	// of each function and process with the file watchers.
-	trackers, reportedStates := map[string]*statusTracker{}, newProcessTable()
+	reportedStates := newProcessTable()
+	previous := maps.Clone(trackers)
+	clear(trackers)
 	for _, f := range s.app.manifest.Functions {
-		trackers[s.assignedName(f.Name)] = &statusTracker{}
+		name := s.assignedName(f.Name)
+		trackers[name] = cmp.Or(previous[name], &statusTracker{})
 	}
 	if s.watchFiles {
 		for dir, targets := range s.watchTargets() {
@@ -259,8 +285,12 @@ func (s *session) showNotices() {
 	for _, name := range s.joinResult.Jobs {
 		isOurs[notice.JobOwner(name)] = true
 	}
+	// The log is followed only once, so a reload replaces the filter.
+	app := s.app
+	filter := func(line string) bool { return isOurs[notice.OwnerOf(line)] && !app.repeatsManifestWarning(line) }
+	s.showsNotice.Store(&filter)
 	s.logFollower.follow(notice.LogName, func(line string) {
-		if isOurs[notice.OwnerOf(line)] && !s.app.repeatsManifestWarning(line) {
+		if shows := *s.showsNotice.Load(); shows(line) {
 			s.printer.printf("%s", line)
 		}
 	})

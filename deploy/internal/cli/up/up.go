@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const longHelp = `Run the web application in the current directory. It sleeps when idle, and the next request wakes it.
@@ -32,6 +33,7 @@ type options struct {
 	port                uint16
 	saveManifest        bool
 	watch               bool
+	reload              bool
 	detach              bool
 	isBackgroundProcess bool // this is the process that --detach started
 	environ             []string
@@ -45,6 +47,7 @@ func New(environ []string) *cobra.Command {
 		Short: "Run the application in this directory, scaling to zero when idle",
 		Example: `  slimfaas up               # detect and run the application
   slimfaas up -d            # in the background, until "slimfaas down"
+  slimfaas up --reload      # apply an edit of the manifest
   slimfaas up --port 8080   # at http://127.0.0.1:8080
   slimfaas up -- npm start  # run this command
   slimfaas up --name shop -- python3 app.py`,
@@ -60,6 +63,7 @@ func New(environ []string) *cobra.Command {
 	flags.Uint16Var(&o.port, "port", 0, "HTTP port that leads to the application (default: chosen once, then kept)")
 	flags.BoolVar(&o.saveManifest, "save", false, "save the detected configuration to slimfaas.local.yaml")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
+	flags.BoolVar(&o.reload, "reload", false, "add, remove and restart running functions to match the edited manifest")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
 	flags.BoolVar(&o.isBackgroundProcess, backgroundFlag, false, "internal: write to the log of --detach")
 	flags.Lookup(backgroundFlag).Hidden = true
@@ -71,11 +75,18 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if err != nil {
 		return fmt.Errorf("getting the working directory: %w", err)
 	}
-	app, err := o.loadApplication(dir, args)
-	if err != nil {
-		return err
+	if o.reload {
+		return o.requestReload(c.Context(), dir, args, c.OutOrStdout())
 	}
-	if err := o.applyPortFlag(app.manifest); err != nil {
+	load := func() (*application, error) {
+		app, err := o.loadApplication(dir, args)
+		if err != nil {
+			return nil, err
+		}
+		return app, o.applyPortFlag(app.manifest)
+	}
+	app, err := load()
+	if err != nil {
 		return err
 	}
 	if o.saveManifest {
@@ -83,6 +94,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
+		o.saveManifest = false // a reload reads that file
 	}
 	// The registry is a directory that records this user's running sessions, so that `slimfaas down` finds
 	// them.
@@ -105,10 +117,15 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	s := &session{
 		app: app, location: location, projectDir: statedir.CanonicalPath(app.manifest.Dir), environ: o.environ,
 		watchFiles: o.watch, port: int(o.port),
-		isDetached: o.isBackgroundProcess,
-		printer:    newPrinter(c.OutOrStdout()), onReady: func() {},
+		loadApplication: load, reloadRequests: make(chan chan<- wire.LocalJoined),
+		printer: newPrinter(c.OutOrStdout()), onReady: func() {},
 	}
-	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir)}
+	return o.registerAndRun(c, s, sessions, dir)
+}
+
+// registerAndRun runs a session so that `down` and `up --reload` find it. dir is the working directory.
+func (o *options) registerAndRun(c *cobra.Command, s *session, sessions sessionRegistry, dir string) error {
+	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir), Args: o.backgroundArgs(nil)}
 	if o.isBackgroundProcess {
 		record.LogFile = sessions.logPath(s.projectDir)
 		// Stdout is the log file here. truncatingLog empties it when it reaches its size limit.
@@ -120,6 +137,11 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return s.run(c.Context())
 	}
 	defer entry.remove()
+	if stop, err := s.listenForReloads(sessions.path(os.Getpid(), socketDirExt)); err != nil {
+		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas up --reload` will not work: %v\n", err)
+	} else {
+		defer stop()
+	}
 	s.onReady = entry.markReady
 	return s.run(c.Context())
 }

@@ -89,7 +89,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 
 // findRelevantChange returns the first of the changed paths, which are relative to dir, that calls for a
 // restart of t. Files that define the application, such as the manifest, do not count unless they are t's env
-// file, because they are read only when `slimfaas up` starts.
+// file, because they are read only when `slimfaas up` starts or reloads.
 func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
 		isSameFile := func(file string) bool {
@@ -135,10 +135,6 @@ func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRest
 
 // reportManifestEdits tells the user how to apply an edit of the files that describe the application, until ctx ends.
 func (s *session) reportManifestEdits(ctx context.Context) {
-	remedy := "press Ctrl-C and run `slimfaas up` again"
-	if s.isDetached {
-		remedy = "run `slimfaas down`, then `slimfaas up -d`"
-	}
 	lastContents := map[string][]byte{}
 	for isFirstPoll := true; isFirstPoll || notify.Sleep(ctx, manifestPollInterval); isFirstPoll = false {
 		for _, path := range s.app.definitionFiles {
@@ -147,7 +143,7 @@ func (s *session) reportManifestEdits(ctx context.Context) {
 				content, _ = os.ReadFile(path) // an unreadable file counts as a missing one
 			}
 			if !isFirstPoll && !bytes.Equal(content, lastContents[path]) {
-				s.printer.printf("%s has changed, but is read only at startup: to apply it, %s", filepath.Base(path), remedy)
+				s.printer.printf("%s has changed: to apply it, run `slimfaas up --reload`", filepath.Base(path))
 			}
 			lastContents[path] = content
 		}

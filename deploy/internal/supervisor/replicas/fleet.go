@@ -70,7 +70,7 @@ type workload struct {
 	// waitingForOldReplicas is set while all replicas are shutting down. No new replica starts until they are
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
-	leavingSince          time.Time // when its removal began, or zero
+	leavingSince          time.Time // when its removal or replacement began, or zero
 }
 
 // replica is one numbered replica of a workload. It runs one process at a time, and starts a new one after a

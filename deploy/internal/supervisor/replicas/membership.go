@@ -32,16 +32,7 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 // edges close their standing connections and their last requests can make calls. It then announces the removal, and
 // calls waitUnpublished to wait until the edges know of it.
 func (f *Fleet) Remove(names []string, waitUnpublished func()) {
-	var removed []*workload
-	f.mu.Lock()
-	for _, name := range names {
-		if w := f.workloads[name]; w != nil {
-			removed = append(removed, w)
-			w.leavingSince = time.Now()
-		}
-	}
-	f.mu.Unlock()
-	f.stopInOrder(removed)
+	removed := f.halt(names)
 	f.mu.Lock()
 	for _, w := range removed {
 		f.unpublish(w)
@@ -53,6 +44,44 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	f.removedWorkloads = slices.DeleteFunc(f.removedWorkloads, func(w *workload) bool {
 		return slices.Contains(removed, w)
 	})
+}
+
+// Halt drains and stops functions, each before those that it depends on. No replica starts until they are passed to
+// Replace or Remove, so their new requests wait.
+func (f *Fleet) Halt(names []string) { f.halt(names) }
+
+func (f *Fleet) halt(names []string) (halted []*workload) {
+	f.mu.Lock()
+	for _, name := range names {
+		if w := f.workloads[name]; w != nil {
+			halted = append(halted, w)
+			w.leavingSince = time.Now()
+		}
+	}
+	f.mu.Unlock()
+	f.stopInOrder(halted)
+	return halted
+}
+
+// Replace gives a halted function a new definition, and reports whether it was awake. If so, it starts again at once,
+// unless viaScaler leaves that to the scaler.
+func (f *Fleet) Replace(fn manifest.Function, viaScaler bool) (wasAwake bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old := f.workloads[fn.Name]
+	if old == nil || f.stopping {
+		return false
+	}
+	isPaused := f.opts.IsPaused != nil && f.opts.IsPaused(fn.Name)
+	wasAwake = old.desiredReplicas > 0 && !isPaused
+	w := &workload{fn: fn, replicas: map[int]*replica{}, scaledForRestart: wasAwake}
+	f.workloads[fn.Name] = w
+	f.startInitialReplicas(w)
+	if wasAwake && !viaScaler && fn.DebugURL == "" {
+		f.setDesiredReplicas(w, max(1, fn.Spec.ReplicasAtStart, fn.Spec.ReplicasMin), nil)
+	}
+	f.publish(w)
+	return wasAwake
 }
 
 // unpublish tells the scalers (the autoscalers, which inform the edges) that a function no longer exists. It

@@ -1,0 +1,122 @@
+package up
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const restartAdvice = "run `slimfaas down`, then run `slimfaas up` again"
+
+// followAndReload shows the project's output and serves reloads, until ctx is done.
+func (s *session) followAndReload(ctx context.Context) {
+	trackers := map[string]*statusTracker{}
+	for ctx.Err() == nil {
+		followCtx, cancel := context.WithCancel(ctx)
+		var following sync.WaitGroup
+		following.Go(func() { s.reportManifestEdits(followCtx) })
+		following.Go(func() { s.streamOutput(followCtx, trackers) })
+		var response chan<- wire.LocalJoined
+		select {
+		case <-ctx.Done():
+		case response = <-s.reloadRequests:
+		}
+		cancel()
+		following.Wait() // they read what a reload replaces
+		if response != nil {
+			response <- s.reloadAndReport(ctx)
+		}
+	}
+}
+
+// reloadAndReport reloads, and prints the outcome in this terminal as well as returning it.
+func (s *session) reloadAndReport(ctx context.Context) wire.LocalJoined {
+	lines, err := s.reload(ctx)
+	if err != nil {
+		s.printer.printf("reload failed: %v", err)
+		return wire.LocalJoined{Error: err.Error()}
+	}
+	s.printer.printf("%s", strings.Join(lines, "\n"))
+	return wire.LocalJoined{Notes: lines}
+}
+
+// reload applies the current manifest, and returns the lines that describe the changes.
+func (s *session) reload(ctx context.Context) (lines []string, err error) {
+	app, err := s.loadEditedApplication()
+	if err != nil {
+		return nil, fmt.Errorf("nothing was changed: %w", err)
+	}
+	parts, err := json.Marshal(app.manifest.Parts())
+	if err != nil {
+		return nil, fmt.Errorf("encoding the application: %w", err)
+	}
+	result, err := s.client.Reload(ctx, wire.LocalReload{Session: s.joinResult.Session, Parts: parts})
+	if err != nil {
+		return nil, err
+	}
+	s.app = app
+	s.joinResult.Names = result.Names
+	s.joinResult.Renamed = result.Renamed
+	s.joinResult.PortURLs = result.PortURLs
+	s.sizeOutputPrefix()
+	for _, p := range slices.Concat(app.manifest.Warnings, app.manifest.Broken) {
+		lines = append(lines, "warning: "+p.String())
+	}
+	lines = append(lines, result.Notes...)
+	if len(result.Changes) == 0 {
+		return append(lines, "no function has changed"), nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(result.Changes)) {
+		lines = append(lines, result.Changes[name]+" "+name)
+	}
+	for _, f := range app.manifest.Functions {
+		if result.Changes[s.assignedName(f.Name)] != "" {
+			lines = append(lines, s.describeFunction(f)...)
+		}
+	}
+	return lines, nil
+}
+
+// loadEditedApplication reads the application again. It fails unless a reload can apply all of the edit.
+func (s *session) loadEditedApplication() (*application, error) {
+	if s.joinResult.Session == "" {
+		return nil, errors.New("the running stack is of an earlier release, and cannot reload. " +
+			"To replace it, stop every `slimfaas up`, then start them again")
+	}
+	if len(s.app.definitionFiles) == 0 {
+		return nil, errors.New("the application was started with a command instead of a manifest: " + restartAdvice)
+	}
+	hasManifest := s.app.generatedManifest == nil
+	for _, path := range s.app.definitionFiles {
+		if info, err := os.Stat(path); hasManifest && (err != nil || !info.Mode().IsRegular()) {
+			return nil, fmt.Errorf("%s is missing or not a regular file: restore it, or %s", path, restartAdvice)
+		}
+	}
+	app, err := s.loadApplication()
+	if err != nil {
+		return nil, err
+	}
+	// At the start, an invalid annotation only disables its function. Here it would disable one that works.
+	newErrors := slices.DeleteFunc(slices.Clone(app.manifest.Broken), func(p manifest.Problem) bool {
+		return slices.ContainsFunc(s.app.manifest.Broken, func(old manifest.Problem) bool {
+			return old.Key == p.Key && old.Text == p.Text
+		})
+	})
+	if len(newErrors) > 0 {
+		return nil, manifest.InvalidError(newErrors)
+	}
+	if keys := app.manifest.ChangedKeys(s.app.manifest); len(keys) > 0 {
+		return nil, fmt.Errorf("a reload applies only to functions. To apply the change of %s, %s",
+			strings.Join(keys, ", "), restartAdvice)
+	}
+	return app, nil
+}

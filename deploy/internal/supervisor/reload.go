@@ -1,0 +1,162 @@
+package supervisor
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// project is the part of a join that a reload reads and replaces.
+type project struct {
+	request wire.LocalJoin
+	session *clientSession
+
+	mu        sync.Mutex          // held during a reload; guards the fields below
+	functions []manifest.Function // as they run: with their assigned names, host names and ports
+	names     map[string]string   // the assigned name of each declared function
+	ports     edgePorts
+	hasEnded  bool
+}
+
+// allowReloads returns the ID with which the client can reload p.
+func (s *stack) allowReloads(p *project) (sessionID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sessionID = rand.Text()
+	s.projects[sessionID] = p
+	return sessionID
+}
+
+// endReloads undoes allowReloads, waits for a reload in progress, and returns the project's final functions.
+func (s *stack) endReloads(sessionID string) []manifest.Function {
+	s.mu.Lock()
+	p := s.projects[sessionID]
+	delete(s.projects, sessionID)
+	s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hasEnded = true
+	return p.functions
+}
+
+// reload makes a project's functions match the request. Those that are unchanged keep running.
+func (s *stack) reload(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error) {
+	s.mu.Lock()
+	p := s.projects[request.Session]
+	s.mu.Unlock()
+	if p == nil {
+		return wire.LocalJoined{}, fmt.Errorf("%w: the project is not running", localapi.ErrInvalid)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.hasEnded {
+		return wire.LocalJoined{}, localapi.ErrStopping
+	}
+	parts, err := manifest.DecodeParts(request.Parts, slices.Concat([]string{}, p.request.Environ))
+	if err != nil {
+		return wire.LocalJoined{}, fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
+	}
+	defer s.clients.releaseNames(p.session, func(entry nameEntry) bool {
+		return entry.Kind == functionKind && p.names[entry.DeclaredName] == ""
+	})
+	result, err := s.assignNamesAndPorts(ctx, p, parts.Functions)
+	if err != nil {
+		return result, err
+	}
+	result.Changes, err = s.replaceFunctions(ctx, p, parts.Functions)
+	if err != nil {
+		return result, err
+	}
+	p.functions = parts.Functions
+	p.names = result.Names
+	result.PortURLs, result.Notes = s.awaitEdgePorts(ctx, p.functions, p.ports)
+	result.Notes = append(result.Notes, s.pausedFunctionMessages(p.functions)...)
+	return result, nil
+}
+
+// assignNamesAndPorts completes the functions in place, as Join does. Those that are running keep what they have.
+func (s *stack) assignNamesAndPorts(
+	ctx context.Context, p *project, functions []manifest.Function,
+) (result wire.LocalJoined, err error) {
+	var conflictReasons map[string]string
+	if p.request.ExactNames {
+		added := slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return p.names[f.Name] != "" })
+		conflictReasons = s.reclaimNames(ctx, p.request, added)
+	}
+	assignedNames, err := s.clients.acquireNames(ctx, p.session, p.request.Folder, &manifest.Parts{Functions: functions})
+	if err != nil {
+		return result, err
+	}
+	result.Names = assignedNames[functionKind]
+	result.Renamed = s.clients.explainRenames(result.Names, conflictReasons)
+	s.releaseEdgePorts(p.ports) // the edge keeps listening on them meanwhile
+	p.ports, err = s.reserveEdgePorts(functions, 0)
+	for i, f := range functions {
+		functions[i] = f.WithHost()
+	}
+	return result, err
+}
+
+// replaceFunctions applies the differences between p.functions and wanted, and returns wire.LocalJoined.Changes.
+func (s *stack) replaceFunctions(
+	ctx context.Context, p *project, wanted []manifest.Function,
+) (map[string]string, error) {
+	added, changed, removed := diffFunctions(p.functions, wanted)
+	s.fleet.Halt(functionNames(slices.Concat(changed, removed)))
+	s.stopProject(manifest.Parts{Functions: removed}, nil)
+	if err := s.startFunctions(added); err != nil { // the stack is stopping
+		return nil, err
+	}
+	changes := map[string]string{}
+	for _, f := range removed {
+		changes[f.Name] = "removed"
+	}
+	for _, f := range added {
+		changes[f.Name] = "added"
+	}
+	toWake := added
+	for _, f := range changed {
+		changes[f.Name] = "updated"
+		if wasAwake := s.fleet.Replace(f, startsThroughScaler(f)); wasAwake {
+			changes[f.Name] = "restarted"
+			toWake = append(toWake, f)
+		}
+	}
+	if s.waitUntilEdgesKnow(ctx, wanted) {
+		s.wakeThroughScaler(ctx, withoutGroupRivals(toWake, s.plan.stateDir.isPaused), p.request.Environ)
+	}
+	return changes, nil
+}
+
+// diffFunctions compares functions by name. changed holds the new definitions.
+func diffFunctions(running, wanted []manifest.Function) (added, changed, removed []manifest.Function) {
+	removed = slices.Clone(running)
+	for _, f := range wanted {
+		i := slices.IndexFunc(removed, func(old manifest.Function) bool { return old.Name == f.Name })
+		if i < 0 {
+			added = append(added, f)
+			continue
+		}
+		old := removed[i]
+		old.Spec = f.Spec // it follows from the annotations, and caches a time zone
+		if !reflect.DeepEqual(old, f) {
+			changed = append(changed, f)
+		}
+		removed = slices.Delete(removed, i, i+1)
+	}
+	return added, changed, removed
+}
+
+func functionNames(functions []manifest.Function) (names []string) {
+	for i := range functions {
+		names = append(names, functions[i].Name)
+	}
+	return names
+}
