@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,15 +31,20 @@ const longHelp = `Serve a directory on 127.0.0.1, at the port in $PORT or at a f
 
 A directory is served as its index.html, or else as a listing. /about serves about.html, and 404.html is used for
 missing files. Names that begin with a dot are hidden, except .well-known. Symbolic links that lead out of the
-directory are not followed.`
+directory are not followed.
+
+With --spa, a path that matches no file gets /index.html, so that the deep links of a single-page application work.
+A missing script or image is still a 404.`
 
 // New returns the `files` command. environ holds NAME=value lines.
 func New(environ []string) *cobra.Command {
-	return &cobra.Command{
+	var isSPA bool
+	command := &cobra.Command{
 		Use:   "files [DIRECTORY]",
 		Short: "Serve a directory as a static site",
 		Example: `  slimfaas files
-  slimfaas files ./public`,
+  slimfaas files ./public
+  slimfaas files --spa ./dist`,
 		Long: longHelp,
 		// The message for too few arguments is empty, because none is required.
 		Args: cli.ArgsBetween(0, 1, ""),
@@ -62,17 +68,20 @@ func New(environ []string) *cobra.Command {
 					port = value
 				}
 			}
+			address := net.JoinHostPort("127.0.0.1", port)
 			log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
-			return run(c.Context(), dir, net.JoinHostPort("127.0.0.1", port), log, func(address string) {
+			return run(c.Context(), newHandler(dir, isSPA), address, log, func(address string) {
 				fmt.Fprintf(c.OutOrStdout(), "http://%s/ serves %s\n", address, dir)
 			})
 		},
 	}
+	command.Flags().BoolVar(&isSPA, "spa", false, "serve /index.html for unknown paths, for a single-page application")
+	return command
 }
 
-// run serves dir until ctx is done. It calls onListening with the address once it listens.
-func run(ctx context.Context, dir, address string, log *slog.Logger, onListening func(address string)) error {
-	server := serve.New(serve.Options{Name: "files", Handler: Handler(dir), Log: log, MaxConns: maxConnections})
+// run serves site until ctx is done. It calls onListening with the address once it listens.
+func run(ctx context.Context, site http.Handler, address string, log *slog.Logger, onListening func(string)) error {
+	server := serve.New(serve.Options{Name: "files", Handler: site, Log: log, MaxConns: maxConnections})
 	if err := server.Listen(ctx, address); err != nil {
 		return err
 	}

@@ -161,3 +161,31 @@ func TestCommandServesUntilCanceled(t *testing.T) {
 		t.Error("a missing directory was served")
 	}
 }
+
+func TestSPAServesIndexForDeepLinks(t *testing.T) {
+	t.Parallel()
+	site := newHandler(writeTestSite(t), true)
+	for _, c := range []struct {
+		path, accept, want string
+		status             int
+	}{
+		{"/orders/42", "*/*", "<h1>home", 200},
+		{"/list/", "*/*", "<h1>home", 200},
+		{"/users/jane.doe", "text/html,*/*", "<h1>home", 200},
+		{"/out", "text/html", "<h1>home", 200},
+		{"/about", "text/html", "<h1>about", 200},
+		{"/docs/", "text/html", "<h1>docs", 200},
+		{"/style.css", "text/html", "a{}", 200},
+		{"/missing.js", "*/*", "404", 404},
+		{"/.env", "text/html", "404", 404},
+		{"/.well-known/openid-configuration", "*/*", "404", 404},
+	} {
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, c.path, nil)
+		r.Header.Set("Accept", c.accept)
+		site.ServeHTTP(w, r)
+		if w.Code != c.status || !strings.HasPrefix(w.Body.String(), c.want) {
+			t.Errorf("%s: got %d %q, want %d %q", c.path, w.Code, w.Body, c.status, c.want)
+		}
+	}
+}

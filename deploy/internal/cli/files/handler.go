@@ -34,13 +34,16 @@ const (
 	// wellKnownDir is the only dot directory that is served (RFC 8615).
 	wellKnownDir = ".well-known"
 	// notFoundPage is the file that a site provides for 404 responses.
-	notFoundPage         = "404.html"
-	maxNotFoundPageBytes = 1 << 20
+	notFoundPage = "404.html"
+	indexPage    = "index.html"
 )
 
 // Handler serves the files in dir. The directory is opened for each request, so a build may delete and
 // recreate it.
-func Handler(dir string) http.Handler {
+func Handler(dir string) http.Handler { return newHandler(dir, false) }
+
+// newHandler is Handler. If isSPA is true, the index page stands in for missing pages.
+func newHandler(dir string, isSPA bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
@@ -56,7 +59,11 @@ func Handler(dir string) http.Handler {
 		fsys := siteFS{dir: dir, root: root}
 		w.Header().Set("Cache-Control", "no-cache") // make browsers revalidate their cached copy, so that edits show at once
 		name := strings.TrimPrefix(path.Clean("/"+r.URL.Path), "/")
-		if _, err := fs.Stat(fsys, cmp.Or(name, ".")); errors.Is(err, fs.ErrNotExist) && fsys.serveNotFoundPage(w) {
+		if isSPA && fsys.isClientRoute(name, r) && fsys.servePage(w, indexPage, http.StatusOK) {
+			return
+		}
+		_, err = fs.Stat(fsys, cmp.Or(name, "."))
+		if errors.Is(err, fs.ErrNotExist) && fsys.servePage(w, notFoundPage, http.StatusNotFound) {
 			return
 		}
 		if contentType := fallbackContentTypes[strings.ToLower(path.Ext(name))]; contentType != "" &&
@@ -138,21 +145,34 @@ func (s siteFS) resolvesToHidden(name string) bool {
 	return err != nil || isHidden(filepath.ToSlash(relative))
 }
 
-// serveNotFoundPage responds with the site's 404 page, and reports whether it did. It writes nothing if the
+// isClientRoute reports whether r asks for a page that the site has no file for. A name with an extension is a page
+// only if a browser navigates to it, as to /users/jane.doe.
+func (s siteFS) isClientRoute(name string, r *http.Request) bool {
+	isPage := path.Ext(name) == "" || strings.Contains(r.Header.Get("Accept"), "text/html")
+	if !isPage || isHidden(name) || strings.HasPrefix(name, wellKnownDir) {
+		return false
+	}
+	info, err := fs.Stat(s, cmp.Or(name, "."))
+	if err == nil && info.IsDir() {
+		_, err = fs.Stat(s, path.Join(name, indexPage))
+	}
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// servePage responds with one of the site's pages, and reports whether it did. It writes nothing if the
 // site has no such page.
-func (s siteFS) serveNotFoundPage(w http.ResponseWriter) bool {
-	file, err := s.openExact(notFoundPage)
+func (s siteFS) servePage(w http.ResponseWriter, name string, status int) bool {
+	file, err := s.openExact(name)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = file.Close() }()
-	page, err := io.ReadAll(io.LimitReader(file, maxNotFoundPageBytes))
-	if err != nil {
+	if info, err := file.Stat(); err != nil || info.IsDir() {
 		return false
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.WriteHeader(http.StatusNotFound)
-	_, _ = w.Write(page) // the client may have disconnected
+	w.WriteHeader(status)
+	_, _ = io.Copy(w, file) // the client may have disconnected
 	return true
 }
 
