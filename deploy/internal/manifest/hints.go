@@ -56,7 +56,7 @@ var (
 
 	jobHints = indexHintsByKey(commonEntryHints, keyHints{
 		"dependson depends dependencies needs requires after": annotationHint(job.AnnotationDependsOn, "db,cache"),
-		"schedule schedules cron":                             "use the annotation " + job.AnnotationSchedules,
+		"schedule schedules cron":                             annotationHint(job.AnnotationSchedules, "0 8 * * *"),
 		"timeout timeoutseconds activedeadlineseconds":        annotationHint(job.AnnotationActiveDeadline, "600"),
 		"parallelism concurrency":                             annotationHint(job.AnnotationNumberParallelJob, "2"),
 		"retries maxretries attempts restart":                 "use backoffLimit",

@@ -40,6 +40,7 @@ type node struct {
 	line     int
 	kind     nodeKind
 	text     string  // the value of a scalar
+	isPlain  bool    // the scalar has neither quotes nor a tag
 	isSecret bool    // text came from a substituted variable, and must never be shown
 	rawText  string  // text before variables were substituted; set only if isSecret is
 	items    []*node // the elements of a list
@@ -172,7 +173,7 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 			return nil
 		}
 	}
-	n := &node{file: l.file, line: yamlNode.Line, text: yamlNode.Value}
+	n := &node{file: l.file, line: yamlNode.Line, text: yamlNode.Value, isPlain: yamlNode.Style == 0}
 	switch yamlNode.Kind {
 	case yaml.ScalarNode:
 		n.kind = scalar
@@ -188,14 +189,14 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 		l.addProblem(yamlNode.Line, keyPath, "unsupported YAML construct")
 		return nil
 	}
-	if n.kind != schema.kind && !(schema.allowScalar && n.kind == scalar) {
+	if !schema.accepts(n.kind) {
 		l.addProblem(yamlNode.Line, keyPath, "must be %v, found %v", schema.kind, n.kind)
 		return nil
 	}
 	switch n.kind {
 	case list:
 		for i, item := range yamlNode.Content {
-			if v := l.convertNode(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", keyPath, i), depth+1); v != nil {
+			if v := l.convertNode(item, schema.elementShape(""), fmt.Sprintf("%s[%d]", keyPath, i), depth+1); v != nil {
 				n.items = append(n.items, v)
 			}
 		}
@@ -210,7 +211,7 @@ func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, schema *shape,
 	lineByKey := map[string]int{}
 	for i := 0; i+1 < len(yamlNode.Content); i += 2 {
 		keyNode := yamlNode.Content[i]
-		name, valueShape := keyNode.Value, schema.valueShape
+		name, valueShape := keyNode.Value, schema.elementShape(keyNode.Value)
 		// A schema with a valueShape accepts any key. One without has a fixed set of keys.
 		if valueShape == nil {
 			var known bool

@@ -212,7 +212,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	if !functionNamePattern.MatchString(f.key) || !function.ValidName(f.key) {
 		b.addProblem(n, keyPath, "a function's name must have %s", FunctionNameRule)
 	}
-	out.Annotations = b.readStringMap(n.get("annotations"), keyPath+".annotations")
+	out.Annotations = b.readAnnotations(n.get("annotations"), keyPath+".annotations")
 	if annotationNode := n.get("annotations").get(function.AnnotationFunction); annotationNode != nil &&
 		!function.IsFunction(out.Annotations) {
 		b.addProblem(annotationNode, keyPath+".annotations.SlimFaas/Function", `must be "true", found %s`,
@@ -324,7 +324,7 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 		// The final "sh" becomes $0, so that the run's arguments start at $1.
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
-	annotations := b.readStringMap(n.get("annotations"), keyPath+".annotations")
+	annotations := b.readAnnotations(n.get("annotations"), keyPath+".annotations")
 	for _, text := range job.Warnings(annotations) {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}

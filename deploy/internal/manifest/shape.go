@@ -6,12 +6,15 @@ import (
 )
 
 // shape is the schema of one value of the manifest. A mapping either has fixed fields, which are matched
-// case-insensitively, or accepts any key and requires every value to match valueShape.
+// case-insensitively, or accepts any key and requires every value to match valueShape. The exceptions are its
+// jsonKeys, which accept any tree.
 type shape struct {
 	kind        nodeKind
 	fields      map[string]*shape
 	valueShape  *shape
+	jsonKeys    []string
 	allowScalar bool              // for kind list: a single string is accepted instead
+	isJSON      bool              // any tree is accepted
 	hints       map[string]string // advice for unknown keys, by key in lower case without _ and -
 }
 
@@ -23,6 +26,21 @@ func (s *shape) lookupField(key string) (string, *shape, bool) {
 		}
 	}
 	return "", nil, false
+}
+
+func (s *shape) accepts(kind nodeKind) bool {
+	return s.isJSON || kind == s.kind || (s.allowScalar && kind == scalar)
+}
+
+// elementShape returns the shape of a list's items, or of the value of key. It is nil for a mapping with fixed fields.
+func (s *shape) elementShape(key string) *shape {
+	switch {
+	case s.isJSON || slices.Contains(s.jsonKeys, key):
+		return &shape{isJSON: true}
+	case s.kind == list:
+		return stringValue
+	}
+	return s.valueShape
 }
 
 func (s *shape) fieldNames() []string {
@@ -67,7 +85,7 @@ var root = object(map[string]*shape{
 	"processPorts": object(map[string]*shape{"from": stringValue, "to": stringValue}),
 	"state":        object(map[string]*shape{"mode": stringValue, "directory": stringValue}),
 	"functions": each(object(map[string]*shape{
-		"command": stringOrList, "workingDirectory": stringValue, "debugUrl": stringValue, "annotations": stringMap,
+		"command": stringOrList, "workingDirectory": stringValue, "debugUrl": stringValue, "annotations": annotationMap,
 		"environment": stringMap, "environmentFile": stringValue,
 		"health": object(map[string]*shape{
 			"path": stringValue, "headers": stringMap, "contains": stringValue, "port": stringValue, "tcp": stringValue,
@@ -79,7 +97,7 @@ var root = object(map[string]*shape{
 		"watch":    stringValue,
 	}).withHints(functionHints)),
 	"jobs": each(object(map[string]*shape{
-		"command": stringOrList, "workingDirectory": stringValue, "annotations": stringMap,
+		"command": stringOrList, "workingDirectory": stringValue, "annotations": annotationMap,
 		"environment": stringMap, "environmentFile": stringValue,
 		"ttlSecondsAfterFinished": stringValue, "backoffLimit": stringValue, "restartPolicy": stringValue,
 		"shutdown":  object(map[string]*shape{"timeoutSeconds": stringValue}),
