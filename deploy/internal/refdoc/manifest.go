@@ -2,11 +2,9 @@ package main
 
 import (
 	_ "embed"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -81,83 +79,4 @@ func renderManifest(p page) string {
 		}
 	}
 	return b.String()
-}
-
-// jsonSchema is the part of JSON Schema (draft 7) that describes a manifest.
-type jsonSchema struct {
-	Schema               string                 `json:"$schema,omitempty"`
-	ID                   string                 `json:"$id,omitempty"`
-	Title                string                 `json:"title,omitempty"`
-	Description          string                 `json:"description,omitempty"`
-	Type                 []string               `json:"type"`
-	Examples             []string               `json:"examples,omitempty"`
-	Items                *jsonSchema            `json:"items,omitempty"`
-	Properties           map[string]*jsonSchema `json:"properties,omitempty"`
-	AdditionalProperties any                    `json:"additionalProperties,omitempty"`
-}
-
-// renderSchema returns the JSON Schema with which editors complete and check a manifest's keys. It leaves the values
-// to the parser, because any of them may be a ${VARIABLE}, or null to remove what an earlier file has set.
-func renderSchema(keys, annotations page) (string, error) {
-	entryByPath := map[string]entry{}
-	for _, e := range keys.entries() {
-		entryByPath[e.Name] = e
-	}
-	root := schemaOf(manifest.RootKey(), "", entryByPath)
-	root.Schema, root.ID, root.Title = "http://json-schema.org/draft-07/schema#", manifest.SchemaURL, "slimfaas.local.yaml"
-	for _, s := range annotations.Sections {
-		owners := "functions"
-		if s.ForJobs {
-			owners = "jobs"
-		}
-		owner, _ := root.Properties[owners].AdditionalProperties.(*jsonSchema)
-		for _, e := range s.Entries {
-			if e.Platforms == "" || strings.Contains(e.Platforms, "slimfaas up") {
-				owner.Properties["annotations"].Properties[e.Name] = valueSchema(e)
-			}
-		}
-	}
-	text, err := json.MarshalIndent(root, "", " ")
-	if err != nil {
-		return "", fmt.Errorf("encode the JSON Schema: %w", err)
-	}
-	return string(text) + "\n", nil
-}
-
-func schemaOf(key manifest.Key, path string, entryByPath map[string]entry) *jsonSchema {
-	schema := valueSchema(entryByPath[path])
-	if key.IsList {
-		schema.Type, schema.Items = append(schema.Type, "array"), valueSchema(entry{})
-	}
-	if key.Values == nil && len(key.Fields) == 0 {
-		return schema
-	}
-	schema.Type, schema.Properties = []string{"object", "null"}, map[string]*jsonSchema{}
-	schema.AdditionalProperties = false
-	if key.Values != nil {
-		schema.AdditionalProperties = schemaOf(*key.Values, path+".NAME", entryByPath)
-	}
-	for _, field := range key.Fields {
-		schema.Properties[field.Name] = schemaOf(field, strings.TrimPrefix(path+"."+field.Name, "."), entryByPath)
-	}
-	return schema
-}
-
-var markdownLinkPattern = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)`)
-
-// valueSchema returns the schema of a single value. Editors offer its examples as completions.
-func valueSchema(e entry) *jsonSchema {
-	firstParagraph, _, _ := strings.Cut(strings.TrimSpace(e.Description), "\n\n")
-	schema := &jsonSchema{
-		Type:        []string{"string", "number", "boolean", "null"},
-		Description: markdownLinkPattern.ReplaceAllString(firstParagraph, "$1"),
-		Examples:    e.Values,
-	}
-	if e.Default != "" || e.Unset != "" {
-		schema.Description += " Default: " + e.defaultText() + "."
-	}
-	if len(e.Values) == 0 && e.Example != "" {
-		schema.Examples = []string{e.Example}
-	}
-	return schema
 }

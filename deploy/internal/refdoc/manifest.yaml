@@ -25,7 +25,7 @@ intro: |
       command: npx tailwindcss -o public/app.css --watch
   ```
 
-  The first line names the [JSON Schema](manifest.schema.json), with which editors complete and check the keys.
+  The first line names the [JSON Schema](manifest.schema.json), with which editors complete keys and annotation names, and check their values.
 sections:
   - title: Top level
     entries:
@@ -67,7 +67,7 @@ sections:
         description: A file of `NAME=value` lines, such as `.env`, which is read at every start. It takes precedence over the environment of your shell.
       - name: functions.NAME.annotations
         type: mapping
-        description: The function's [annotations](annotations.md), such as its idle timeout and dependencies.
+        description: The function's [annotations](annotations.md), such as its idle timeout and dependencies. One that holds JSON can be written as YAML.
       - name: functions.NAME.debugUrl
         type: URL
         description: "The address of a replica that you run yourself, for example in a debugger, as `http://host:port`. SlimFaas sends calls there and does not run `command`."
@@ -157,7 +157,7 @@ sections:
         description: A file of `NAME=value` lines, such as `.env`, which is read at every start. It takes precedence over the environment of your shell.
       - name: jobs.NAME.annotations
         type: mapping
-        description: "The job's [annotations](annotations.md#jobs), such as its visibility and schedules."
+        description: "The job's [annotations](annotations.md#jobs), such as its visibility and schedules. `SlimFaas/Schedules` can be a cron line, or a YAML list of cron lines and schedules."
       - name: jobs.NAME.backoffLimit
         type: integer
         default: "1"

@@ -2,13 +2,17 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
 const repositoryRoot = "../../.."
@@ -61,7 +65,7 @@ func TestDescriptionsThatDisagreeWithTheCodeAreRejected(t *testing.T) {
 	}
 }
 
-func TestSchemaAcceptsExampleManifestsAndRejectsUnknownKeys(t *testing.T) {
+func TestSchemaAcceptsExampleManifestsAndRejectsInvalidOnes(t *testing.T) {
 	t.Parallel()
 	// The compiler cannot load a file whose path contains %.
 	schemaJSON := must(os.ReadFile(filepath.Join(repositoryRoot, "docs/reference/manifest.schema.json")))
@@ -84,7 +88,44 @@ func TestSchemaAcceptsExampleManifestsAndRejectsUnknownKeys(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	for _, text := range []string{"function: {}", "functions: {shop: {cwd: x}}", "jobs: {report: {environment: [a]}}"} {
+	annotate := func(owners, annotation string) string {
+		return owners + ": {shop: {command: x, annotations: {" + annotation + "}}}"
+	}
+	valid := []string{
+		`cluster: {nodes: 3, edges: "${N}", tls: null, nodeLogLevel: debug}`,
+		annotate("functions", "team: a, SlimFaas/StreamIdleTimeout: 1d12h, SlimFaas/SleepMode: stop"),
+		annotate("jobs", "SlimFaas/Schedules: 0 8 * * *"),
+		annotate("jobs", "SlimFaas/Schedules: [0 8 * * *, {Schedule: 0 9 * * *, Args: [a]}]"),
+	}
+	for _, s := range must(parsePage(annotationsYAML)).Sections {
+		owners := map[bool]string{false: "functions", true: "jobs"}[s.ForJobs]
+		for _, e := range s.Entries {
+			valid = append(valid, annotate(owners, e.Name+": "+strconv.Quote(e.Example)))
+			if strings.HasPrefix(e.Type, "JSON") || e.Type == "integer" {
+				valid = append(valid, annotate(owners, e.Name+": "+e.Example))
+			}
+		}
+	}
+	for _, text := range valid {
+		_, err := manifest.ReadText("m.yaml", []byte(text), manifest.Variables{"N": "2"})
+		if err := errors.Join(err, validate([]byte(text))); err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+	for _, text := range []string{
+		"function: {}", "functions: {shop: {cwd: x}}", "jobs: {report: {environment: [a]}}",
+		"cluster: {nodes: 2}", "cluster: {edges: 17}", "cluster: {pagePort: 70000}", `cluster: {pagePort: "70000"}`,
+		"cluster: {tls: maybe}", "state: {mode: forever}", "schemaVersion: 2",
+		annotate("functions", "SlimFaas/ReplicaMin: 1"),
+		annotate("functions", "SlimFaas/ReplicasMin: many"),
+		annotate("functions", "SlimFaas/NumberParallelRequest: 0"),
+		annotate("functions", "SlimFaas/StreamIdleTimeout: 5 weeks"),
+		annotate("functions", "SlimFaas/DefaultVisibility: Privat"),
+		annotate("functions", "SlimFaas/Schedule: {Default: {Days: weekdays}}"),
+		annotate("functions", `SlimFaas/Schedule: {Default: {WakeUp: ["25:00"]}}`),
+		annotate("functions", "SlimFaas/Scale: {ReplicasMax: 2}"),
+		annotate("jobs", "SlimFaas/Schedules: daily"),
+	} {
 		if validate([]byte(text)) == nil {
 			t.Errorf("%s is accepted", text)
 		}
