@@ -108,34 +108,46 @@ func TestTomcat(t *testing.T) {
 	expectContains(t, "the session after a sleep", fetchBody(t, c, http.MethodGet, sessionURL, ""), "pet = an otter")
 }
 
-// TestMCPServer runs twelve concurrent clients against two replicas. Each client's session exists on only one
-// replica.
+// TestMCPServer runs twelve concurrent clients, of both protocol revisions, against two replicas. They stay connected
+// and listen for events, while the server goes to sleep twice.
 func TestMCPServer(t *testing.T) {
 	requirePrograms(t, "npm", "node=nodejs")
-	requireLocalhostSubdomains(t)
 	dir := copyExample(t, "mcp")
-	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
+	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline", "@modelcontextprotocol/client@2")
 	writeFile(t, dir, "clients.mjs", []byte(`
-import { Client } from "@modelcontextprotocol/sdk/client/index.js";
-import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js";
-await Promise.all(Array.from({ length: 12 }, async (_, i) => {
-  const client = new Client({ name: "client-" + i, version: "1" });
-  await client.connect(new StreamableHTTPClientTransport(new URL(process.argv[2])));
-  for (let n = 0; n < 10; n++) {
+import { setTimeout } from "node:timers/promises";
+import { Client, StreamableHTTPClientTransport } from "@modelcontextprotocol/client";
+const edge = process.argv[2];
+const loggingFetch = async (url, init) => {
+  const response = await fetch(url, init);
+  console.log(new Headers(init.headers).get("Mcp-Method"), response.status);
+  return response;
+};
+const clients = await Promise.all(Array.from({ length: 12 }, async (_, i) => {
+  const client = new Client({ name: "client-" + i, version: "1" }, {
+    versionNegotiation: { mode: i % 2 ? "auto" : "legacy" }, listChanged: { tools: { onChanged() {} } },
+  });
+  await client.connect(new StreamableHTTPClientTransport(new URL(edge + "/function/mcp/mcp"), { fetch: loggingFetch }));
+  return client;
+}));
+for (let n = 0; n < 30; n++) {
+  while (n > 0 && n % 10 == 0 && (await (await fetch(edge + "/status-function/mcp")).json()).NumberRequested > 0) {
+    await setTimeout(200);
+  }
+  await Promise.all(clients.map(async (client, i) => {
     const { content } = await client.callTool({ name: "echo", arguments: { message: i + "/" + n } });
     console.log(content[0].text);
-  }
-  await client.close();
-}));
+  }));
+}
+await Promise.all(clients.map((client) => client.close()));
 `))
 	app := startExample(t, dir, map[string]int{"mcp": 5})
-	for range 2 {
-		output := runCommand(t, dir, "node", "clients.mjs", app.urlFor("mcp.localhost", "/mcp"))
-		for i := range 12 {
-			for n := range 10 {
-				expectContains(t, "the clients' output", output, fmt.Sprintf("%d/%d\n", i, n))
-			}
+	output := runCommand(t, dir, "node", "clients.mjs", app.URL(0))
+	expectContains(t, "the clients' output", output, "subscriptions/listen 200")
+	for i := range 12 {
+		for n := range 30 {
+			expectContains(t, "the clients' output", output, fmt.Sprintf("\n%d/%d\n", i, n))
 		}
-		app.waitUntilAsleep("mcp")
 	}
+	app.waitUntilAsleep("mcp")
 }

@@ -1,19 +1,16 @@
-# An MCP server in containers, with two replicas. Start SlimFaas first (docs/guides/docker.md).
+# A stateless MCP server in containers, with two replicas. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then MCP clients find it at http://mcp.localhost:30021/mcp
 services:
   mcp:
-    image: mcp/everything
-    command: [node, dist/index.js, streamableHttp]
-    environment: {PORT: "3001"}
-    expose: ["3001"]
+    build: .
     labels:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasAtStart: "2"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
       SlimFaas/CorsAllowOrigin: none
-      SlimFaas/SessionAffinity: header:Mcp-Session-Id
-      SlimFaas/NoWakePaths: GET:/mcp
+      # A client that only listens for events does not keep it awake.
+      SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
     networks: [slimfaas]
 
 networks:

@@ -1,4 +1,4 @@
-# An MCP server: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# A stateless MCP server: kubectl -n slimfaas-demo apply -f kubernetes.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mcp}
@@ -13,14 +13,11 @@ spec:
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
         SlimFaas/CorsAllowOrigin: none
-        SlimFaas/SessionAffinity: header:Mcp-Session-Id
-        SlimFaas/NoWakePaths: GET:/mcp # a client that only listens for events does not wake it
+        # A client that only listens for events does not keep it awake.
+        SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
     spec:
       containers:
         - name: mcp
-          image: mcp/everything
-          command: [node, dist/index.js, streamableHttp]
-          env:
-            - {name: PORT, value: "3001"}
+          image: your/mcp:1 # built from the Dockerfile here
           ports: [{containerPort: 3001}]
           readinessProbe: {tcpSocket: {port: 3001}, periodSeconds: 1}

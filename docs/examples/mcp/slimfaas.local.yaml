@@ -1,4 +1,4 @@
-# An MCP server with two replicas. Session affinity keeps each client on the replica that has its session.
+# A stateless MCP server with two replicas. Its clients keep working across a sleep.
 #   (cd docs/examples/mcp && npm install)
 #   cd docs/examples/mcp && slimfaas up
 #   then MCP clients find it at http://mcp.localhost:30021/mcp
@@ -7,13 +7,13 @@ name: mcp
 
 functions:
   mcp:
-    command: [node, node_modules/@modelcontextprotocol/server-everything/dist/index.js, streamableHttp] # listens on PORT
-    health: {tcp: true} # no path returns 200 without a session
+    command: [node, server.js]
+    health: {tcp: true}
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
       SlimFaas/ReplicasAtStart: "2"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
-      SlimFaas/SessionAffinity: header:Mcp-Session-Id
-      SlimFaas/NoWakePaths: GET:/mcp # a client that only listens for events does not wake it
+      # A client that only listens for events does not keep it awake.
+      SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
