@@ -74,7 +74,7 @@ func TestDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"90s": 90 * time.Second, "1h30m": 90 * time.Minute, "10": 10 * time.Second, "10 s": 10 * time.Second,
 		"10 min":    10 * time.Minute,
-		"5 minutes": 5 * time.Minute, "2d": 48 * time.Hour, "500ms": 500 * time.Millisecond,
+		"5 minutes": 5 * time.Minute, "2d": 48 * time.Hour, "1d12h": 36 * time.Hour, "500ms": 500 * time.Millisecond,
 		"00:05:00": 5 * time.Minute, "0": 0,
 		`"10M"`: 10 * time.Minute, "1.5h": 90 * time.Minute, "0.5": 500 * time.Millisecond,
 	} {

@@ -289,7 +289,7 @@ sections:
           - {name: "Sources[].Name", type: string, unset: required, description: The name by which triggers refer to this source.}
           - {name: "Sources[].Url", type: URL, unset: required, description: "An endpoint that serves metrics in the Prometheus format, such as an exporter."}
           - {name: ScaleFromZero, type: boolean, default: "false", description: Lets triggers with a source wake the function.}
-          - {name: ScrapeIntervalMilliseconds, type: duration, unset: "5000", description: "The interval at which metrics are scraped, from 1000 to 300000."}
+          - {name: ScrapeIntervalMilliseconds, type: duration, unset: "5000", description: "The interval at which metrics are scraped, from 1s to 5m. A bare number is milliseconds."}
           - name: Behavior.Scale{Up,Down}.StabilizationWindowSeconds
             type: duration
             unset: "0 up; 60 down with only targets, 300 with triggers"

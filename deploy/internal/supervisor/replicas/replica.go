@@ -25,12 +25,8 @@ import (
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// The last outputTailBytes of a process's output are kept. If it exits by itself, an error line from them, up
-// to maxReasonBytes long, becomes part of the reported reason.
-const (
-	outputTailBytes = process.ExplainedOutputBytes
-	maxReasonBytes  = 300
-)
+// maxReasonBytes limits a line of output that is quoted in the reason why a replica is not ready.
+const maxReasonBytes = 300
 
 // runReplica runs one process after another for replica r of the function w, with a backoff after each crash,
 // until the replica is asked to stop.
@@ -281,9 +277,9 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 		},
 	)
 	return process.Spec{
-		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, OutputTailBytes: outputTailBytes,
+		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env,
 		Owner: notice.FunctionOwner(fn.Name), GracePeriod: fn.Shutdown.Timeout, OpenStdin: true,
-		StopSignal: unix.SignalNum(fn.Shutdown.Signal),
+		StopSignal: unix.SignalNum(fn.Shutdown.Signal), OutputTailBytes: process.ExplainedOutputBytes,
 	}
 }
 

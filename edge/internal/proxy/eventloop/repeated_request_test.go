@@ -197,6 +197,7 @@ func FuzzOneValueChanges(f *testing.F) {
 			FixPaths: true, WaitingPage: true, Hosts: []string{"fixed.example.com"},
 			AsyncPaths: []string{"hooks"}, AsyncExcept: []function.RequestFilter{{Header: "X-Verify"}},
 			NoWakePaths: []string{"quiet"}, NoWakeUserAgents: []string{"uptime"},
+			NoWakeHeaders: []function.RequestFilter{{Header: "X-Session"}},
 		})
 		return e
 	})

@@ -1,0 +1,105 @@
+package install
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// awakeFunctions returns the sorted names of the functions that are not asleep, separated by spaces.
+func (u *Up) awakeFunctions() string {
+	var functions []struct{ Name, State string }
+	if err := json.Unmarshal([]byte(u.runCLI("ls", "--json")), &functions); err != nil {
+		u.t.Fatal(err)
+	}
+	var names []string
+	for _, f := range functions {
+		if f.State != "Asleep" {
+			names = append(names, f.Name)
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+// awaitSleeps waits until `up` has reported count more sleeps than it had in outputBefore, and all functions sleep.
+func (u *Up) awaitSleeps(outputBefore string, count int) {
+	u.t.Helper()
+	if !waitUntil(waitTimeout, func() bool {
+		return strings.Count(u.Output()[len(outputBefore):], " is asleep") >= count && u.awakeFunctions() == ""
+	}) {
+		u.t.Fatalf("the functions do not sleep:\n%s\n%s", u.runCLI("ls"), u.Output())
+	}
+}
+
+// A member's own connection to another member must not keep the group awake, but that of a client wakes it.
+func TestWakeGroupSleepsDespiteItsOwnConnections(t *testing.T) {
+	t.Parallel()
+	requirePrograms(t, "redis-server", "redis-cli")
+	port := fmt.Sprint(unusedPort(t))
+	up := Machine{}.Up(t, writeApp(t, "preview", map[string]string{"slimfaas.local.yaml": fmt.Sprintf(`functions:
+  redis:
+    command: exec redis-server --bind 127.0.0.1 --port {port} --save ''
+    annotations: {SlimFaas/Listen: %[1]s/tcp, %[2]s}
+  worker:
+    command: while true; do redis-cli -p %[1]s blmove work done left left 0 || sleep 0.1; done
+    health: {none: true}
+    annotations: {%[2]s}
+`, port, "SlimFaas/WakeGroup: a, SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1")}))
+	up.awaitOutput("worker is asleep")
+	up.WaitUntilAsleep(waitTimeout)
+	before := up.Output()
+	runClient(t, up, up.dir, "redis-cli", "-p", port, "lpush", "work", "first-job")
+	up.awaitOutput(`worker \| first-job`)
+	up.awaitSleeps(before, 2)
+}
+
+// Set a reaches its Redis through an edge port, and set b directly.
+func TestWakeGroupsWithBullMQ(t *testing.T) {
+	if !isFullRun() {
+		t.Skip("set SLIMFAAS_FULL=1")
+	}
+	requirePrograms(t, "node", "npm", "redis-server")
+	const set = `
+  web-%[1]s: {command: exec node app.js web %[2]d, health: {tcp: true}, annotations: {%[3]s}}
+  worker-%[1]s: {command: exec node app.js worker %[2]d, health: {none: true}, annotations: {%[3]s}}
+  redis-%[1]s:
+    command: sleep 1; exec redis-server --bind 127.0.0.1 --port %[4]v --save ''
+    health: {tcp: true}
+    annotations: {%[3]s, %[5]s}`
+	const group = "SlimFaas/TimeoutSecondBeforeSetReplicasMin: 5, SlimFaas/WakeGroup: "
+	portA := unusedPort(t)
+	portB := unusedPort(t)
+	dir := writeApp(t, "previews", map[string]string{"slimfaas.local.yaml": "functions:" +
+		fmt.Sprintf(set, "a", portA, group+"a", "{port}", fmt.Sprintf("SlimFaas/Listen: %d/tcp", portA)) +
+		fmt.Sprintf(set, "b", portB, group+"b", portB, "")})
+	if err := os.CopyFS(dir, os.DirFS("testdata/bullmq")); err != nil {
+		t.Fatal(err)
+	}
+	runClient(t, nil, dir, "npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund")
+	up := Machine{}.Up(t, dir)
+	up.awaitSleeps("", 6)
+	for _, name := range []string{"a", "b", "a", "b"} {
+		before := up.Output()
+		sentAt := time.Now()
+		_, body, err := get(t.Context(), strings.Replace(up.URL, "web-a", "web-"+name, 1))
+		took := time.Since(sentAt).Seconds()
+		var webStart, workerStart float64
+		if _, scanErr := fmt.Sscanf(body, "done %f %f", &webStart, &workerStart); scanErr != nil {
+			t.Fatalf("got %q and %v:\n%s", body, err, up.Output())
+		}
+		slowest := max(webStart, workerStart)
+		t.Logf("figure set %s: the job's result after %.2f s, slowest start %.2f s", name, took, slowest)
+		if took > slowest+1 {
+			t.Errorf("set %s took more than a second longer than its slowest member", name)
+		}
+		if got, want := up.awakeFunctions(), fmt.Sprintf("redis-%[1]s web-%[1]s worker-%[1]s", name); got != want {
+			t.Errorf("awake are %q, want %q", got, want)
+		}
+		up.awaitSleeps(before, 3)
+	}
+}

@@ -1,0 +1,86 @@
+package decide_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+)
+
+func TestWakeGroup(t *testing.T) {
+	t.Parallel()
+	type fn = *decide.Function
+	start := func(functions ...fn) {
+		for _, f := range functions {
+			f.RequestedReplicas = 1
+			f.ReadyReplicas = 1
+		}
+	}
+	// Before edit, web has a pending request if isCalled is set.
+	for name, c := range map[string]struct {
+		isCalled bool
+		edit     func(web, worker, db fn)
+		want     string
+	}{
+		"all start at once":       {true, func(_, _, _ fn) {}, "web worker db"},
+		"another namespace":       {true, func(_, _, db fn) { db.Namespace = "other" }, "web worker"},
+		"another group":           {true, func(_, _, db fn) { db.Spec.WakeGroup = "b" }, "web worker"},
+		"DependsOn orders starts": {true, func(_, worker, _ fn) { worker.Spec.DependsOn = []string{"db"} }, "web db"},
+		"a broken member":         {true, func(_, _, db fn) { db.HasInvalidConfig = true }, "web worker"},
+		"a paused member":         {true, func(_, _, db fn) { db.Paused = true }, "web worker"},
+		"a finished member":       {true, func(_, _, db fn) { db.ExitedSuccessfully = true }, "web worker"},
+		"each has its own timeout": {false, func(web, worker, db fn) {
+			start(web, worker, db)
+			web.LastKnownActivityAt = ago(time.Minute)
+			worker.Spec.TimeoutSecondBeforeSetReplicasMin = 61
+		}, "worker"},
+		"being awake or restarting is not shared": {false, func(web, worker, db fn) {
+			start(web, worker, db)
+			db.Spec.ReplicasMin = 1
+			worker.ReadySince = noon
+		}, "worker db"},
+		"a TCP connection is not shared": {false, func(web, worker, db fn) {
+			start(web, worker, db)
+			db.OpenCalls = decide.OpenCalls{InFlight: 2, Streams: 2, Connections: 2}
+			db.LastObservedActivityAt = noon
+			db.SharedActivity = &decide.SharedActivity{}
+		}, "db"},
+		"a request beside a TCP port is shared": {false, func(_, _, db fn) {
+			start(db)
+			db.LastKnownActivityAt = noon
+			db.SharedActivity = &decide.SharedActivity{LastRequestAt: noon}
+		}, "web worker db"},
+	} {
+		var members []fn
+		for _, name := range []string{"web", "worker", "db"} {
+			members = append(members, newFunction(name, func(f fn) { f.Spec.WakeGroup = "a" }))
+		}
+		if c.isCalled {
+			members[0].OpenCalls.WaitingForReplica = 1
+		}
+		c.edit(members[0], members[1], members[2])
+		var running []string
+		for _, f := range members {
+			if decide.NewEvaluator(noon, members).Decide(f).Replicas > 0 {
+				running = append(running, f.Name)
+			}
+		}
+		if got := strings.Join(running, " "); got != c.want {
+			t.Errorf("%s: %q run, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestReconnectingMemberDoesNotWakeItsGroup(t *testing.T) {
+	t.Parallel()
+	var wakes decide.SharedWakes
+	for _, wakeAt := range []time.Time{{}, ago(time.Second), noon.Add(time.Second)} { // the edge repeats a wake
+		if got := wakes.Observe(wakeAt, noon); !got.IsZero() {
+			t.Errorf("the wake at %v is shared", got)
+		}
+	}
+	if later := noon.Add(time.Minute); !wakes.Observe(later, noon).Equal(later) {
+		t.Error("the wake of a sleeping group is not shared")
+	}
+}
