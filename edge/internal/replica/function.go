@@ -118,7 +118,17 @@ func (f *Function) DrainingReplicas() []*wire.DrainReport {
 			reports = append(reports, report)
 		}
 	}
+	for _, r := range snapshot.record.GetReplicas() {
+		if r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING && !isCallable(r) {
+			reports = append(reports, &wire.DrainReport{Replica: r.GetName(), Version: snapshot.record.GetVersion()})
+		}
+	}
 	return reports
+}
+
+// isCallable reports whether the edge has a way to reach r. A background process that listens on no port has none.
+func isCallable(r *wire.Replica) bool {
+	return r.GetWorker() != nil || (r.GetHost() != "" && len(r.GetPorts()) > 0)
 }
 
 // BusyReplicas returns the replicas that have open calls and are not draining, busiest first, so that the scaler can
@@ -260,7 +270,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	// addReplica adds r to the new snapshot. sourceHint is nil if r comes from the record.
 	addReplica := func(r *wire.Replica, sourceHint *replicaHint) {
 		key := incarnationKeyOf(r)
-		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || newStates[key] != nil {
+		if !isCallable(r) || newStates[key] != nil {
 			return
 		}
 		state := f.replicaStates[key]

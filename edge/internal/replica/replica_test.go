@@ -451,3 +451,15 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	checkOwner("app.example", "c")
 	checkOwner("b.example", "")
 }
+
+func TestDrainOfReplicaWithoutPortIsAcknowledged(t *testing.T) {
+	t.Parallel()
+	s := replica.NewSet(load.NewTracker())
+	s.Apply(&wire.FunctionRecord{Name: "worker", Version: &wire.Version{Seq: 7}, Replicas: []*wire.Replica{
+		{Name: "worker-0", State: wire.ReplicaState_REPLICA_STATE_DRAINING},
+	}}, defaultSpec())
+	f, _ := s.Get("worker")
+	if got := f.DrainingReplicas(); len(got) != 1 || got[0].GetVersion().GetSeq() != 7 {
+		t.Errorf("got %v, want a report for version 7", got)
+	}
+}
