@@ -628,7 +628,7 @@ sections:
       | Type | Examples | Notes |
       |---|---|---|
       | boolean | `true`, `false`, `yes`, `no`, `on`, `off`, `1`, `0` | Case is ignored. |
-      | duration | `300`, `10s`, `1h30m`, `10 min`, `2d`, `00:05:00` | A bare number means seconds, unless the name says milliseconds. In JSON, write `"5m"` or `300`. A value that is counted in seconds must be a whole number of them. |
+      | duration | `300`, `10s`, `1h30m`, `10 min`, `2d`, `1d12h`, `00:05:00` | A bare number means seconds, unless the name says milliseconds. In JSON, write `"5m"` or `300`. A value that is counted in seconds must be a whole number of them. Headers such as `SlimFaas-Delay` and command-line flags take the same forms, but a flag needs a unit. |
       | size | `500000`, `64Mi`, `64MiB`, `2G`, `2 GB` | A bare number means bytes. |
       | list | `a,b`, `a;b`, `["a", "b"]` | You can also write one item per line. |
       | host name | `shop.example.com` | Case, a scheme, a port and a trailing slash or dot are ignored. |
