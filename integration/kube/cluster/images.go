@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"debug/elf"
 	"fmt"
 	"io"
 	"log"
@@ -14,6 +15,7 @@ import (
 	"os/exec"
 	"path"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -106,7 +108,11 @@ func buildImage(binaryPath, entrypointName string, env []string) (v1.Image, erro
 // addSharedLibraries adds the libraries and the loader that a binary needs, at their paths on this machine.
 func addSharedLibraries(layer *tar.Writer, binaryPath string) error {
 	listing, _ := exec.Command("ldd", binaryPath).Output() // fails for a static binary, which needs none
-	for word := range strings.FieldsSeq(string(listing)) {
+	words := strings.Fields(string(listing))
+	if loader := loaderOf(binaryPath); !slices.Contains(words, loader) {
+		words = append(words, loader) // ldd omits it for a position-independent binary without libraries
+	}
+	for _, word := range words {
 		if !path.IsAbs(word) {
 			continue
 		}
@@ -124,4 +130,20 @@ func addSharedLibraries(layer *tar.Writer, binaryPath string) error {
 		}
 	}
 	return nil
+}
+
+// loaderOf returns the path of a binary's dynamic loader, or "" if it has none.
+func loaderOf(binaryPath string) string {
+	file, err := elf.Open(binaryPath)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	for _, segment := range file.Progs {
+		if segment.Type == elf.PT_INTERP {
+			name, _ := io.ReadAll(segment.Open())
+			return strings.TrimRight(string(name), "\x00")
+		}
+	}
+	return ""
 }
