@@ -97,6 +97,20 @@ func TestPublisherIdentityAndCredentials(t *testing.T) {
 	}
 }
 
+func TestAPIKeyIsNotStoredWithMessage(t *testing.T) {
+	t.Parallel()
+	key := strings.Repeat("k", 20)
+	fx := newStreamFixture()
+	fx.API.CallerKeys = apitest.LoadKeys(t, "ci "+key+"\n")
+	for _, header := range []string{"SlimFaas-Api-Key: ", "Authorization: Bearer "} {
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-stream/orders",
+			header+key, "SlimFaas-Forward-Credentials: true")
+		if w.Code != http.StatusAccepted || strings.Contains(fx.published.String(), key) {
+			t.Errorf("%sstatus %d, and the queue gets %v", header, w.Code, fx.published)
+		}
+	}
+}
+
 func TestStreamErrorsOfTheQueue(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
