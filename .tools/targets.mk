@@ -37,7 +37,7 @@ docs: docs-api ## generate the reference pages from the code
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
 	  printf '\n## slimfaas, all in one container\n\nThe all-in-one image also reads all the settings above.\n\n'; \
-	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
+	  (cd deploy && go run ./local/allinone config-doc); } | (cd integration && go run ./docs settings) > docs/configuration.md
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run TestManualShowsThePolicy ./edge/internal/access
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas

@@ -31,6 +31,8 @@ func TestCommandReference(t *testing.T) {
 	}
 	page.WriteString("\nEvery command accepts these flags:\n")
 	writeFlagTable(t, &page, root.PersistentFlags())
+	page.WriteString("\nA command with `[--json]` in its usage prints JSON when you add that flag, `-o json` or " +
+		"`--output json`.\n")
 	writeSubcommands(t, &page, root)
 	if t.Failed() {
 		return
@@ -55,7 +57,15 @@ func writeSubcommands(t *testing.T, page *strings.Builder, parent *cobra.Command
 		if c.Short == "" || c.Example == "" {
 			t.Errorf("%s needs a description and an example", c.CommandPath())
 		}
-		fmt.Fprintf(page, "\n## %s\n\n%s.\n\n```text\nUsage: %s\n", c.CommandPath(), c.Short, c.UseLine())
+		usage := c.UseLine()
+		if jsonFlag, outputFlag := c.LocalFlags().Lookup("json"), c.LocalFlags().Lookup("output"); jsonFlag != nil {
+			usage += " [--json]"
+			jsonFlag.Hidden = true // the top of the page describes both
+			if outputFlag != nil {
+				outputFlag.Hidden = true
+			}
+		}
+		fmt.Fprintf(page, "\n## %s\n\n%s.\n\n```text\nUsage: %s\n", c.CommandPath(), c.Short, usage)
 		if len(c.Aliases) > 0 {
 			fmt.Fprintf(page, "Aliases: %s\n", strings.Join(c.Aliases, ", "))
 		}

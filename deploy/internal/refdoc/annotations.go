@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	_ "embed"
 	"encoding/json"
 	"errors"
@@ -160,9 +159,37 @@ func nestJSON(path, value string) string {
 	return fmt.Sprintf("{%q: %s}", name, value)
 }
 
+// writeAnnotationOverview writes a table that links to the annotations of each section.
+func writeAnnotationOverview(b *strings.Builder, p page) {
+	b.WriteString("\n## Overview\n\nThis table omits the prefix `SlimFaas/`. An annotation works on all platforms " +
+		"unless its entry says otherwise. SlimFaas for .NET also has those marked with ¹. " +
+		"[Value formats](#value-formats) shows how to write durations, sizes and lists.\n")
+	writeTableHeader(b, "Topic", "Annotations")
+	earlierUses := map[string]int{} // functions and jobs share some names, whose later anchors get a number
+	for _, s := range p.Sections {
+		var links []string
+		for _, e := range s.Entries {
+			anchor := strings.NewReplacer("/", "", ".", "").Replace(strings.ToLower(e.Name))
+			if n := earlierUses[e.Name]; n > 0 {
+				anchor += "-" + strconv.Itoa(n)
+			}
+			earlierUses[e.Name]++
+			link := fmt.Sprintf("[`%s`](#%s)", strings.TrimPrefix(e.Name, "SlimFaas/"), anchor)
+			if e.DotNet {
+				link += "¹"
+			}
+			links = append(links, link)
+		}
+		if links != nil {
+			writeRow(b, s.Title, strings.Join(links, ", "))
+		}
+	}
+}
+
 func renderAnnotations(p page) string {
 	var b strings.Builder
 	b.WriteString(generatedNotice + p.Intro)
+	writeAnnotationOverview(&b, p)
 	for _, s := range p.Sections {
 		writeSectionHeader(&b, s)
 		for _, e := range s.Entries {
@@ -172,9 +199,9 @@ func renderAnnotations(p page) string {
 			}
 			fmt.Fprintf(&b, "\n### %s\n\n%s\n\n", e.Name, strings.TrimSpace(e.Description))
 			fmt.Fprintf(&b, "```yaml\n%s: %s\n```\n\n", e.Name, example)
-			fmt.Fprintf(&b, "Type: %s. Default: %s. Platforms: %s.", e.typeText(), e.defaultText(), cmp.Or(e.Platforms, "all"))
-			if e.DotNet {
-				b.WriteString(" Also in SlimFaas for .NET.")
+			fmt.Fprintf(&b, "Type: %s. Default: %s.", e.typeText(), e.defaultText())
+			if e.Platforms != "" {
+				fmt.Fprintf(&b, " Platforms: %s.", e.Platforms)
 			}
 			b.WriteString("\n")
 			if len(e.Fields) > 0 {

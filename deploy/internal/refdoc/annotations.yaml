@@ -13,11 +13,6 @@ intro: |
   An invalid value affects only its own function, which is then shown as `Broken`. An unknown annotation causes a warning
   that names the closest match, and a [mistyped access annotation](../operations/security.md#mistyped-annotations) closes
   the function. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
-
-  Sections: [basics](#basics), [sleeping and waking](#sleeping-and-waking), [readiness](#readiness),
-  [timeouts, retries and limits](#timeouts-retries-and-limits), [autoscaling](#autoscaling), [routing](#routing),
-  [ports](#ports), [events](#events), [access control](#access-control), [Kubernetes](#kubernetes), [Docker](#docker), [jobs](#jobs),
-  [value formats](#value-formats).
 undocumented:
   SlimFaas/ExcludeDeploymentsFromVisibilityPrivate: only recognized in order to name its replacement
   SlimFaas/template: set by SlimFaas for .NET on its own containers, which are ignored

@@ -2,9 +2,7 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 	"path"
-	"slices"
 	"strings"
 )
 
@@ -66,14 +64,15 @@ func (e endpoint) requestLine() string { return "`" + e.methods[0] + " " + e.pat
 
 func renderAPIPage(doc *document) []byte {
 	p := newPage("HTTP API")
-	p.paragraph("This page describes every route of the edge. It is generated from [openapi.json](openapi.json), " +
-		"an OpenAPI 3.1 document from which you can also generate a client. [Problem types](problems.md) explains " +
-		"the errors.")
+	p.paragraph("This page describes every route of the edge. The [OpenAPI 3.1 document](openapi.json) adds the " +
+		"schemas of the bodies, and each route's response headers and [problem types](problems.md). The site " +
+		"(`make site-preview`) renders it, and you can generate a client from it.")
 	var contents []string
 	for _, section := range doc.Tags {
 		contents = append(contents, linkToHeading(section.Name))
 	}
-	p.paragraph(strings.Join(append(contents, linkToHeading("Response headers"), linkToHeading("Schemas")), " · "))
+	contents = append(contents, linkToHeading("Common parameters"), linkToHeading("Response headers"))
+	p.paragraph(strings.Join(contents, " · "))
 	p.paragraph(doc.Info.Description)
 	var rows [][]string
 	for _, level := range doc.Access {
@@ -81,37 +80,59 @@ func renderAPIPage(doc *document) []byte {
 	}
 	p.paragraph("## Access")
 	p.table([]string{"Access", "Who may call the route"}, rows)
+	isCommon := findCommonParameters(doc)
 	for _, section := range doc.Tags {
-		renderSection(p, doc, section)
+		p.paragraph("## " + section.Name)
+		p.paragraph(section.Description)
+		for _, e := range listEndpoints(doc, section.Name) {
+			renderEndpoint(p, doc, e, isCommon)
+		}
 	}
+	p.paragraph("## Common parameters")
+	for _, key := range sortedKeys(isCommon) {
+		p.buffer.WriteString(describeParameter(doc, key))
+	}
+	p.buffer.WriteString("\n")
 	rows = nil
 	for _, name := range sortedKeys(doc.Components.Headers) {
 		rows = append(rows, []string{"`" + name + "`", doc.Components.Headers[name].Description})
 	}
 	p.paragraph("## Response headers")
 	p.table([]string{"Header", "Description"}, rows)
-	p.paragraph("## Schemas")
-	for _, name := range sortedKeys(doc.Components.Schemas) {
-		renderSchema(p, name, doc.Components.Schemas[name])
-	}
 	return p.content()
 }
 
-func renderSection(p *page, doc *document, section tag) {
-	p.paragraph("## " + section.Name)
-	p.paragraph(section.Description)
-	endpoints := listEndpoints(doc, section.Name)
-	var rows [][]string
-	for _, e := range endpoints {
-		rows = append(rows, []string{linkToHeading(e.Summary), e.requestLine(), e.Access})
+// minCommonUses is the number of routes from which a parameter is described once instead of with each route.
+const minCommonUses = 3
+
+// findCommonParameters returns the keys of the parameters that many routes have. It leaves out those that a reader
+// could not tell apart by their name and place.
+func findCommonParameters(doc *document) map[string]bool {
+	uses := map[string]int{}
+	for _, section := range doc.Tags {
+		for _, e := range listEndpoints(doc, section.Name) {
+			for _, ref := range e.Parameters {
+				uses[path.Base(ref.Ref)]++
+			}
+		}
 	}
-	p.table([]string{"Task", "Route", linkToHeading("Access")}, rows)
-	for _, e := range endpoints {
-		renderEndpoint(p, doc, e)
+	keysByName := map[string][]string{}
+	for key, count := range uses {
+		if param := doc.Components.Parameters[key]; count >= minCommonUses {
+			name := param.In + " " + param.Name
+			keysByName[name] = append(keysByName[name], key)
+		}
 	}
+	isCommon := map[string]bool{}
+	for _, keys := range keysByName {
+		if len(keys) == 1 {
+			isCommon[keys[0]] = true
+		}
+	}
+	return isCommon
 }
 
-func renderEndpoint(p *page, doc *document, e endpoint) {
+func renderEndpoint(p *page, doc *document, e endpoint, isCommon map[string]bool) {
 	p.paragraph("### " + e.Summary)
 	line := e.requestLine()
 	if len(e.methods) > 1 {
@@ -122,98 +143,41 @@ func renderEndpoint(p *page, doc *document, e endpoint) {
 	for _, sample := range e.CodeSamples {
 		p.paragraph("```sh\n" + sample.Source + "```")
 	}
-	var rows [][]string
+	var items, common []string
 	for _, ref := range e.Parameters {
-		param := doc.Components.Parameters[path.Base(ref.Ref)]
-		rows = append(rows, []string{"`" + param.Name + "`", param.In, param.Description + describeEnum(param.Schema)})
+		key := path.Base(ref.Ref)
+		if param := doc.Components.Parameters[key]; !isCommon[key] {
+			items = append(items, describeParameter(doc, key))
+		} else if param.In != "path" { // the request line shows the others
+			common = append(common, "`"+param.Name+"`")
+		}
+	}
+	if common != nil {
+		items = append(items, listItem(linkToHeading("Common parameters"), strings.Join(common, ", ")))
 	}
 	if body := e.RequestBody; body != nil {
-		rows = append(rows, []string{describeContent(body.Content), "body", body.Description})
+		items = append(items, listItem("Body", body.Description))
 	}
-	p.table([]string{"Parameter", "In", "Description"}, rows)
-
-	rows = nil
-	var errorLinks []string
 	for _, status := range sortedKeys(e.Responses) {
 		r := e.Responses[status]
-		for _, urn := range r.ProblemTypes {
-			errorLinks = append(errorLinks,
-				fmt.Sprintf("%s [`%s`](problems.md#%[2]s)", status, strings.TrimPrefix(urn, problemPrefix)))
-		}
 		_, hasJSON := r.Content[jsonMediaType]
-		if r.Ref != "" || r.ProblemTypes != nil && !hasJSON {
-			continue
-		}
-		description := r.Description
-		if len(r.Headers) > 0 {
-			description += " Headers: `" + strings.Join(sortedKeys(r.Headers), "`, `") + "`."
-		}
-		rows = append(rows, []string{strings.Replace(status, "default", "other", 1), describeContent(r.Content), description})
-	}
-	p.table([]string{"Status", "Body", "Description"}, rows)
-	if errorLinks != nil {
-		p.paragraph("Errors: " + strings.Join(errorLinks, ", ") + ".")
-	}
-}
-
-func describeContent(content map[string]mediaType) string {
-	var alternatives []string
-	for _, name := range sortedKeys(content) {
-		switch media := content[name]; {
-		case name == problemMediaType:
-		case name == jsonMediaType:
-			alternatives = append(alternatives, describeType(media.Schema))
-		case name == anyMediaType:
-			alternatives = append(alternatives, "any content")
-		case media.Events != nil:
-			for _, event := range sortedKeys(media.Events) {
-				alternatives = append(alternatives, "event `"+event+"` with "+describeType(media.Events[event]))
-			}
-		default:
-			alternatives = append(alternatives, "`"+name+"`")
+		if r.Ref == "" && (r.ProblemTypes == nil || hasJSON) {
+			items = append(items, listItem("**"+strings.Replace(status, "default", "Other", 1)+"**", r.Description))
 		}
 	}
-	if alternatives == nil {
-		return "none"
-	}
-	return strings.Join(alternatives, " or ")
+	p.paragraph(strings.Join(items, ""))
 }
 
-func describeType(s *schema) string {
-	if s.Ref != "" {
-		return linkToHeading(path.Base(s.Ref))
+// describeParameter returns the list item for the parameter with this key among the components.
+func describeParameter(doc *document, key string) string {
+	param := doc.Components.Parameters[key]
+	description := param.Description
+	if values := param.Schema.Enum; values != nil {
+		description += " One of `" + strings.Join(values, "`, `") + "`."
 	}
-	alternatives := slices.Clone(s.Type)
-	switch {
-	case s.Items != nil:
-		alternatives[0] = "array of " + describeType(s.Items)
-	case s.Values != nil:
-		alternatives[0] = "map of " + describeType(s.Values)
-	}
-	for _, alternative := range s.AnyOf {
-		alternatives = append(alternatives, describeType(alternative))
-	}
-	return strings.Join(alternatives, " or ")
+	return listItem("`"+param.Name+"` ("+param.In+")", description)
 }
 
-func describeEnum(s *schema) string {
-	if s.Enum == nil {
-		return ""
-	}
-	return " One of `" + strings.Join(s.Enum, "`, `") + "`."
-}
-
-func renderSchema(p *page, name string, object *schema) {
-	p.paragraph("### " + name)
-	p.paragraph(object.Description)
-	var rows [][]string
-	for _, property := range object.Properties {
-		fieldType := describeType(property.value)
-		if !slices.Contains(object.Required, property.key) {
-			fieldType += ", optional"
-		}
-		rows = append(rows,
-			[]string{"`" + property.key + "`", fieldType, property.value.Description + describeEnum(property.value)})
-	}
-	p.table([]string{"Field", "Type", "Description"}, rows)
+func listItem(label, text string) string {
+	return "- " + label + ": " + strings.Join(strings.Fields(text), " ") + "\n"
 }

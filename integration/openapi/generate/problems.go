@@ -131,14 +131,12 @@ func renderProblemsPage(described *descriptions, titles map[string]string) []byt
 	p.paragraph("## Types by status")
 	p.table([]string{"Status", "Types"}, rows)
 	p.paragraph("## All types")
-	p.paragraph("The examples leave out `detail`, which differs from case to case.")
 	for _, name := range sortedKeys(described.Problems) {
 		d := described.Problems[name]
 		p.paragraph("### " + name)
-		p.paragraph(d.Meaning)
+		title := cmp.Or(titles[name], d.Title, http.StatusText(d.Statuses[0]))
+		p.paragraph(fmt.Sprintf("**%d %s** (`%s`). %s", d.Statuses[0], title, problemPrefix+name, d.Meaning))
 		p.paragraph("**What to do:** " + d.Action)
-		p.paragraph(fmt.Sprintf("```json\n{\"type\": %q, \"title\": %q, \"status\": %d}\n```",
-			problemPrefix+name, cmp.Or(titles[name], d.Title, http.StatusText(d.Statuses[0])), d.Statuses[0]))
 	}
 	return p.content()
 }

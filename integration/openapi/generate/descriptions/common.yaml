@@ -9,8 +9,8 @@ introduction: |
   such as the replicas of trusted functions, are recognized by their address and need no key. A caller who may not
   use a route or a private function gets 404, as if it did not exist.
 
-  Errors from SlimFaas have the media type `application/problem+json` and a stable `type`. Each route lists its
-  typical errors. Any route can also fail because the request is malformed or too large, or because the edge is
+  Errors from SlimFaas have the media type `application/problem+json` and a stable `type`. The OpenAPI document
+  lists each route's typical errors. Any route can also fail because the request is malformed or too large, or because the edge is
   starting or overloaded. Later releases may add JSON fields, so clients should ignore fields that they do not know.
 
 servers:

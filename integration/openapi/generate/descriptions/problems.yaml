@@ -12,7 +12,7 @@ problemsIntroduction: |
   Programs should match on `type`, which never changes. `title` and `detail` are for people, and `detail` usually
   names the setting or command that solves the problem. If a retry may help, the response has a `Retry-After` header.
   A failed write may have the field `outcome`: `none` means that nothing was changed, and `unknown` means that the
-  write may have been applied. The [HTTP API](http-api.md#problem) lists all fields.
+  write may have been applied. The schema `Problem` of the [OpenAPI document](openapi.json) lists all fields.
 
   Errors that your function returns are passed on unchanged. Browsers get an HTML page for some problems. For
   compatibility with SlimFaas for .NET, an invalid ID under `/data` gets a JSON string instead of a problem, and an
