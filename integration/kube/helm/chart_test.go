@@ -26,7 +26,7 @@ const (
 var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
 
 // parseObjects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside
-// the release's namespace. The hash in the name of the certificate Job is left out.
+// the release's namespace. The TTL of the certificate Job and the hash in its name are left out.
 func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
 	objects := map[string]map[string]any{}
@@ -41,6 +41,9 @@ func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 		metadata, _ := object["metadata"].(map[string]any)
 		key := certsJobHash.ReplaceAllString(object["kind"].(string)+" "+metadata["name"].(string), "$1")
 		_, metadata["name"], _ = strings.Cut(key, " ")
+		if strings.HasPrefix(key, "Job slimfaas-certs-") {
+			delete(object["spec"].(map[string]any), "ttlSecondsAfterFinished")
+		}
 		switch objectNamespace := metadata["namespace"]; objectNamespace {
 		case nil, namespace, systemNamespace:
 			delete(metadata, "namespace")

@@ -119,3 +119,11 @@ func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 func TestUninstallHookDoesNothingWhenRenderedWithoutCluster(t *testing.T) {
 	expectFields(t, renderObjects(t, nil), hookKey, "completions: 0")
 }
+
+// Helm 4 waits for every object of a release, even for one that has been deleted meanwhile.
+func TestCertsJobOutlivesHelmWait(t *testing.T) {
+	job := regexp.MustCompile(`(?s)name: slimfaas-certs-dev-.*?ttlSecondsAfterFinished: (\d+)`)
+	if ttl := job.FindStringSubmatch(renderManifest(t, namespace, nil))[1]; ttl != "3600" {
+		t.Errorf("the Job is deleted after %s s, want 3600", ttl)
+	}
+}

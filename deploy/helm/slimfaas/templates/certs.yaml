@@ -53,7 +53,8 @@ metadata:
   name: slimfaas-certs-{{ $tag }}-{{ sha256sum $pod | trunc 8 }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
-  ttlSecondsAfterFinished: 60
+  # With Helm 4, --wait times out if the Job is deleted before all pods are ready.
+  ttlSecondsAfterFinished: 3600
   backoffLimit: 10
   template:
     {{- $pod | nindent 4 }}
