@@ -1,5 +1,5 @@
 # Tests on Docker and Podman. Included by the root Makefile.
-.PHONY: e2e-compose e2e-podman e2e-compose-full e2e-compose-v5
+.PHONY: e2e-compose e2e-podman e2e-compose-full e2e-compose-v5 compose-older-release
 COMPOSE_TIMEOUT := 20m
 images_of_bin = $(MAKE) -C $(root) --no-print-directory images-of-bin
 COMPOSE_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/docker.sock} COMPOSE="$(COMPOSE)" && \
@@ -33,7 +33,12 @@ e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the
 	  ./engine.sh bash -euc '$(images_of_bin) ONLY="slimfaas demo-function" && $(PODMAN_TESTS)'
 e2e-compose-full: export SLIMFAAS_FULL := 1
 e2e-compose-full: COMPOSE_TIMEOUT := 2h
-e2e-compose-full: e2e-compose ## run e2e-compose at full size
+# The upgrade tests start from a release that ignored services with the same name.
+BEFORE_PROJECT_NAMES := 22354806
+e2e-compose-full: export E2E_OLDER_PROGRAMS = $(CURDIR)/bin/base/$(shell git rev-parse $(BEFORE_PROJECT_NAMES))
+e2e-compose-full: compose-older-release e2e-compose ## run e2e-compose at full size
+compose-older-release:
+	@integration/bench/base.sh $$(git rev-parse $(BEFORE_PROJECT_NAMES))
 e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose
 e2e-compose-v5: bin/tools/docker-compose e2e-compose ## run e2e-compose with Compose v5, built from source
 bin/tools/docker-compose: .tools/compose/go.mod

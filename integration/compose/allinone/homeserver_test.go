@@ -1,0 +1,207 @@
+//go:build compose
+
+package allinone
+
+import (
+	"cmp"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// homeOperation is something that a server's owner does, mostly to one project.
+type homeOperation struct {
+	name string
+	run  func(*homeServer, *site)
+}
+
+var homeOperations = []homeOperation{
+	{"up", (*homeServer).up},
+	{"down", (*homeServer).down},
+	{"down and up", func(h *homeServer, s *site) {
+		h.down(s)
+		h.up(s)
+	}},
+	{"restart", func(h *homeServer, s *site) { h.compose(s.name, "restart") }},
+	{"image update", func(h *homeServer, s *site) {
+		h.buildNextVersion(s)
+		h.up(s)
+	}},
+	{"sleep", func(h *homeServer, s *site) {
+		h.awaitSleep(s)
+		_, _, err := h.visit(s, "")
+		h.must(err)
+	}},
+	{"prune", func(h *homeServer, s *site) {
+		h.awaitSleep(s)
+		runDocumentedCommands(h.t, h.dir, "yes | "+readDocsBlock(h.t, composePage, "## Prune safely", "sh"))
+	}},
+	{"engine restart", func(h *homeServer, _ *site) { h.restartEngine() }},
+	{"server restart", func(h *homeServer, _ *site) { h.compose("server", "restart") }},
+	{"server down and up", func(h *homeServer, _ *site) {
+		h.compose("server", "down")
+		h.compose("server", "up", "-d")
+	}},
+}
+
+// restartEngine stops the engine, and waits until engine.sh has started it again.
+func (h *homeServer) restartEngine() {
+	pidFile := filepath.Join(os.Getenv("ENGINE_DIR"), "run", "pid")
+	oldPID, err := os.ReadFile(pidFile)
+	h.must(err)
+	runCommand(h.t, "", "sh", "-c", "kill "+string(oldPID))
+	eventually(h.t, "the engine is back", func() error {
+		if pid, err := os.ReadFile(pidFile); err != nil || string(pid) == string(oldPID) {
+			return errors.New("no new engine has started")
+		}
+		return exec.CommandContext(h.t.Context(), "docker", "ps").Run()
+	})
+}
+
+// Each round has every operation once, in an order that SEED chooses. Calls are pending during each operation.
+func TestHomeServerOperations(t *testing.T) {
+	h := newHomeServer(t, "wiki", "photos", "blog")
+	h.importTraefik()
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("SEED"), "1"), 10, 64)
+	h.must(err)
+	random := rand.New(rand.NewPCG(seed, 0))
+	rounds := 1
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		rounds = 10
+	}
+	h.compose("server", "up", "-d")
+	for _, s := range h.sites {
+		h.up(s)
+	}
+	h.verify()
+	for round := range rounds {
+		for _, i := range random.Perm(len(homeOperations)) {
+			startedAt := time.Now()
+			operation := homeOperations[i]
+			target := h.sites[random.IntN(len(h.sites))]
+			if !target.isUp && operation.name != "up" {
+				h.up(target)
+				h.verify()
+			}
+			if round%2 == 1 {
+				h.awaitSleep(target)
+			}
+			for _, s := range h.sites {
+				if s.isUp {
+					h.enqueue(s, "app."+s.name, random.IntN(4))
+				}
+			}
+			operation.run(h, target)
+			t.Logf("round %d: %s (%s) took %.1f s", round, operation.name, target.name, time.Since(startedAt).Seconds())
+			h.verify()
+		}
+	}
+	for _, s := range h.sites {
+		h.up(s)
+	}
+	h.verify()
+	h.expectName("app", h.sites[0])
+	t.Logf("figure home server: %d operations with seed %d, %d notes", rounds*len(homeOperations), seed, h.noteCount)
+}
+
+// The same Caddy also serves as a socket proxy that allows only the guide's routes.
+func TestHomeServerWithCaddyAndSocketProxy(t *testing.T) {
+	h := newHomeServer(t, "wiki", "photos")
+	h.importPrograms("caddy:2", `CMD ["caddy", "run", "--config", "/etc/caddy/Caddyfile"]`, "caddy")
+	service := strings.TrimPrefix(readDocsBlock(t, homeServerPage, "## Or use Caddy", "yaml"), "services:\n")
+	h.edit("server/compose.yaml", `(?s)  reverse-proxy:.*external: true}\n`, service)
+	h.edit("server/compose.yaml", `- .*:/var/run/docker.sock`, "")
+	h.edit("server/compose.yaml", `"./Caddyfile`, `"`+engineSocket()+`:/docker.sock", $0`)
+	h.edit("server/compose.yaml", `environment:`, "$0\n      DOCKER_HOST: tcp://reverse-proxy:2375")
+	page, err := os.ReadFile("../../../" + homeServerPage)
+	h.must(err)
+	var routes []string
+	for _, match := range regexp.MustCompile("`([A-Z]+) (/[^`]+)`").FindAllStringSubmatch(string(page), -1) {
+		routes = append(routes, match[1]+"(/v[0-9.]+)?"+regexp.MustCompile(`{\w+}`).ReplaceAllString(match[2], "[^/]+"))
+	}
+	h.write("server/Caddyfile", readDocsBlock(t, homeServerPage, "## Or use Caddy", "caddyfile")+`
+:2375 {
+	log
+	@denied not expression "({method} + {path}).matches('^(`+strings.Join(routes, "|")+`)$')"
+	respond @denied 418
+	reverse_proxy unix//docker.sock
+}
+`)
+	h.edit("server/Caddyfile", `\w+\.example\.com`, "http://$0") // no CA is reachable
+	h.compose("server", "up", "-d")
+	for _, s := range h.sites {
+		h.up(s)
+	}
+	h.verify()
+	h.awaitSleep(h.sites[1])
+	h.verify()
+	output, _ := h.awaitOutput("doctor", "functions")
+	t.Log(output)
+	log := h.compose("server", "logs", "reverse-proxy")
+	if denied := regexp.MustCompile(`.*"status":418.*`).FindString(log); denied != "" {
+		t.Errorf("the guide does not list this route: %s", denied)
+	}
+}
+
+func TestShortNameChangesHands(t *testing.T) {
+	h := newHomeServer(t, "old", "wiki", "photos")
+	old, wiki, photos := h.sites[0], h.sites[1], h.sites[2]
+	h.compose("server", "up", "-d", "slimfaas")
+	h.up(old)
+	h.expectName("app", old)
+	h.down(old)
+	h.up(wiki)
+	h.expectName("app", wiki) // nothing was stored
+	h.expectOutput("names release app", "wiki still has a container")
+	h.expectOutput("names release ap", "nothing to release")
+
+	h.enqueue(wiki, "app", 600)
+	h.down(wiki)
+	h.up(photos)
+	h.expectName("app.photos", photos)
+	h.expectOutput("call app /", "not found")
+	refusal, _ := h.awaitOutput("names release app", "unfinished calls")
+	for _, advice := range regexp.MustCompile("`\\S+ ([^`]+)`").FindAllStringSubmatch(refusal, -1) {
+		if output, err := h.awaitOutput(advice[1], ""); err != nil {
+			t.Fatalf("%s: %s", advice[0], output)
+		}
+	}
+	h.expectOutput("names release app --to photos", "now belongs to the project photos")
+	h.up(wiki)
+	h.compose("server", "restart", "slimfaas")
+	for function, s := range map[string]*site{"app": photos, "app.photos": photos, "app.wiki": wiki} {
+		h.expectName(function, s)
+	}
+}
+
+func TestPrunedFunctionIsMentioned(t *testing.T) {
+	h := newHomeServer(t, "wiki")
+	wiki := h.sites[0]
+	h.compose("server", "up", "-d", "slimfaas")
+	h.up(wiki)
+	h.expectName("app", wiki)
+	h.awaitSleep(wiki)
+	docker(t, "system", "prune", "-f")
+	const note = "app was removed while it was asleep"
+	h.expectOutput("explain app.wiki", note)
+	h.compose("server", "restart", "slimfaas")
+	const doctor = "doctor --ignore no-api-keys,unresolved-proxy,disk-filling"
+	output, err := h.awaitOutput(doctor, "No problems found")
+	h.must(err)
+	advice := regexp.MustCompile(note + "[^`]*`([^`]+)`").FindStringSubmatch(output)
+	if advice == nil {
+		t.Fatalf("doctor does not mention the function:\n%s", output)
+	}
+	runDocumentedCommands(t, "/", advice[1])
+	h.expectName("app", wiki)
+	if output, _ := h.awaitOutput(doctor, "functions"); strings.Contains(output, "was removed") {
+		t.Errorf("doctor mentions a function that is back:\n%s", output)
+	}
+}

@@ -1,0 +1,89 @@
+//go:build compose
+
+package allinone
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// buildOlderImage returns an all-in-one image with the programs of a release that ignored duplicate names.
+func buildOlderImage(t *testing.T) string {
+	t.Helper()
+	const image = "slimfaas-e2e/older"
+	dir := os.Getenv("E2E_OLDER_PROGRAMS")
+	if dir == "" {
+		t.Skip("E2E_OLDER_PROGRAMS is not set; `make e2e-compose-full` sets it")
+	}
+	id := docker(t, "create", allInOneImage)
+	for _, program := range []string{"allinone", "edge", "queue", "scaler"} {
+		docker(t, "cp", "-L", filepath.Join(dir, program), id+":/"+program)
+	}
+	docker(t, "commit", id, image)
+	docker(t, "rm", "-v", id)
+	t.Cleanup(func() { docker(t, "rmi", image) })
+	return image
+}
+
+func TestUpgradeKeepsNamesAndStoredCalls(t *testing.T) {
+	olderImage := buildOlderImage(t)
+	h := newHomeServer(t, "wiki", "photos")
+	h.importTraefik()
+	wiki, photos := h.sites[0], h.sites[1]
+	h.edit("server/compose.yaml", allInOneImage, olderImage)
+	h.edit("server/compose.yaml", "EDGE_TRUSTED_PROXIES", "# $0") // it took no names
+	h.compose("server", "up", "-d")
+	h.up(wiki)
+	h.expectName("app", wiki)
+	h.up(photos)
+	h.buildNextVersion(wiki) // the name's owner now has the newer container
+	h.up(wiki)
+	h.expectName("app", wiki)
+	h.expectOutput("pause app", "paused")
+	for range 20 {
+		h.enqueue(wiki, "app", 0)
+	}
+
+	h.edit("server/compose.yaml", olderImage, allInOneImage)
+	h.edit("server/compose.yaml", "# EDGE_", "EDGE_")
+	h.compose("server", "up", "-d")
+	h.expectName("app.photos", photos)
+	h.expectOutput("resume app", "resumed")
+	for _, function := range []string{"app", "app.default", "app.wiki"} {
+		h.expectName(function, wiki)
+	}
+	h.verify()
+}
+
+// Both releases run at the same time, each with 20 sleeping functions, so that other load affects them alike.
+func TestUpgradeAddsNoIdleCPU(t *testing.T) {
+	const window, tolerance = 2 * time.Minute, 1.1
+	images := map[string]string{"older": buildOlderImage(t), "current": allInOneImage}
+	for name, image := range images {
+		startContainer(t, name, "-v", engineSocket()+":/var/run/docker.sock", "-e", "SCALER_NAMESPACES="+name, image)
+		for i := range 20 {
+			startContainer(t, fmt.Sprint(name, "-", i), "-l", "SlimFaas/Function=true", "-l", "SlimFaas/Namespace="+name,
+				"-l", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
+		}
+	}
+	addSleepingFunctions(t, 0)
+	notify.Sleep(t.Context(), 30*time.Second)
+	used := map[string]time.Duration{}
+	for name := range images {
+		used[name], _ = containerCPUTime(t, name)
+	}
+	notify.Sleep(t.Context(), window)
+	for name := range images {
+		total, _ := containerCPUTime(t, name)
+		used[name] = total - used[name]
+	}
+	t.Logf("figure idle CPU time in %v: %v", window, used)
+	if used["current"].Seconds() > tolerance*used["older"].Seconds() {
+		t.Error("the idle container uses more CPU than that of the older release")
+	}
+}
