@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,22 +28,25 @@ func (d *Driver) nameInitialWorkloads() {
 			d.recordGone(service)
 		}
 	}
-	for _, w := range slices.SortedFunc(maps.Values(d.workloads), d.comparePrecedence) {
+	for _, w := range d.workloadsByPrecedence() {
 		d.names.Add(w.service(), d.opts.Namespace)
 	}
 	d.applyNames()
 }
 
-// comparePrecedence orders workloads that are found together. Earlier releases did not record which of them had a
+// workloadsByPrecedence orders workloads that are found together. Earlier releases did not record which of them had a
 // name, but they put only that one to sleep, and at their start preferred their own project and then the oldest.
-func (d *Driver) comparePrecedence(a, b *workload) int {
-	return cmp.Or(
-		trueFirst(strings.Contains(a.name, "."), strings.Contains(b.name, ".")), // before it becomes a qualified name
-		trueFirst(d.wasScaled(a), d.wasScaled(b)),
-		trueFirst(a.project == d.ownProject, b.project == d.ownProject),
-		a.oldestCreationTime().Compare(b.oldestCreationTime()),
-		cmp.Compare(a.project, b.project),
-	)
+func (d *Driver) workloadsByPrecedence() []*workload {
+	wasScaled := d.findScaledWorkloads()
+	return slices.SortedFunc(maps.Values(d.workloads), func(a, b *workload) int {
+		return cmp.Or(
+			trueFirst(strings.Contains(a.name, "."), strings.Contains(b.name, ".")), // before it becomes a qualified name
+			trueFirst(wasScaled[a], wasScaled[b]),
+			trueFirst(a.project == d.ownProject, b.project == d.ownProject),
+			a.oldestCreationTime().Compare(b.oldestCreationTime()),
+			cmp.Compare(a.project, b.project),
+		)
+	})
 }
 
 func trueFirst(a, b bool) int {
@@ -55,15 +59,26 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// wasScaled reports whether an earlier agent appears to have cloned w or put it to sleep. The caller holds d.mu.
-func (d *Driver) wasScaled(w *workload) bool {
-	for id, info := range w.containers {
-		_, isKnownServer := d.savedStartTimes[id]
-		if info.state.IsClone || (isKnownServer && w.planner.IsAsleep(id)) {
-			return true
+// findScaledWorkloads returns the workloads that an earlier agent appears to have cloned or put to sleep. A stop does
+// not count if a container of the same name has started since, because a reboot may have caused it. The caller holds
+// d.mu.
+func (d *Driver) findScaledWorkloads() map[*workload]bool {
+	lastStart := map[string]time.Time{}
+	for id, w := range d.workloadByContainer {
+		if startedAt := w.containers[id].state.StartedAt; startedAt.After(lastStart[w.name]) {
+			lastStart[w.name] = startedAt
 		}
 	}
-	return false
+	wasScaled := map[*workload]bool{}
+	for id, w := range d.workloadByContainer {
+		state := w.containers[id].state
+		_, isServer := d.savedStartTimes[id] // and not stopped by its user
+		isLatestStop := state.Status == plan.Paused || state.ExitedAt.After(lastStart[w.name])
+		if state.IsClone || (isServer && isLatestStop && w.planner.IsAsleep(id)) {
+			wasScaled[w] = true
+		}
+	}
+	return wasScaled
 }
 
 func (w *workload) oldestCreationTime() time.Time {

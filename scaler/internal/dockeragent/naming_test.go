@@ -5,7 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -75,5 +77,23 @@ func TestFunctionThatVanishesWhileAgentIsDownKeepsItsName(t *testing.T) {
 	}
 	if _, err := New(d.opts); err == nil || !strings.Contains(err.Error(), namesFileName) {
 		t.Errorf("with a damaged file: %v", err)
+	}
+}
+
+func TestOwnerIsInferredAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	for want, sinceOtherStopped := range map[string]time.Duration{"sleeping": -time.Minute, "older": time.Minute} {
+		d := newInertDriver(t)
+		d.savedStartTimes = map[string]time.Time{"sleeping-app": {}}
+		addSleepingService(d, "sleeping", "app")
+		addSleepingService(d, "older", "app")
+		d.workloadByContainer["sleeping-app"].primaryContainer().createdAt = time.Unix(1, 0)
+		older := &d.workloadByContainer["older-app"].primaryContainer().state
+		older.Status = plan.Running
+		older.StartedAt = older.ExitedAt.Add(sinceOtherStopped)
+		d.nameInitialWorkloads()
+		if got := d.publishedState.Workload("app").Project; got != want {
+			t.Errorf("app belongs to %s, want %s", got, want)
+		}
 	}
 }
