@@ -214,6 +214,7 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 		check.Summary += fmt.Sprintf(", %d paused", in.Paused)
 	}
 	check.Issues = findWakeLoops(in)
+	check.Notes = describeVanishedFunctions(in)
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
 	}
