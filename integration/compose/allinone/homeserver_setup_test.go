@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -51,7 +52,7 @@ func newHomeServer(t *testing.T, siteNames ...string) *homeServer {
 	h.write("server/routes.yaml", readDocsBlock(t, homeServerPage, heading, "yaml other"))
 	h.edit("server/compose.yaml", "/var/run/docker.sock:", engineSocket()+":")
 	application := strings.ReplaceAll(readDocsBlock(t, homeServerPage, "## Add an application", "yaml"),
-		"labels:\n", "labels:\n      SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"2\"\n")
+		"labels:\n", "labels:\n      SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"4\"\n")
 	// This is the default of the official image, but not of Debian's Redis.
 	application = strings.Replace(application, "redis-server,", `redis-server, --protected-mode, "no",`, 1)
 	for _, name := range siteNames {
@@ -235,6 +236,11 @@ func (h *homeServer) visit(s *site, query string) (notes []string, header http.H
 func (h *homeServer) verify() {
 	h.t.Helper()
 	gateway := docker(h.t, "network", "inspect", "-f", "{{(index .IPAM.Config 0).Gateway}}", "proxy")
+	var coldStarts sync.WaitGroup // overlapping them saves time
+	defer coldStarts.Wait()
+	for _, s := range h.sites {
+		coldStarts.Go(func() { _, _, _ = h.post("http://127.0.0.1/", http.Header{"Host": {s.name + ".example.com"}}) })
+	}
 	for _, s := range h.sites {
 		if !s.isUp {
 			if _, _, err := h.visit(s, ""); err == nil {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -142,8 +143,7 @@ func TestHomeServerWithCaddyAndSocketProxy(t *testing.T) {
 	h.verify()
 	h.awaitSleep(h.sites[1])
 	h.verify()
-	output, _ := h.awaitOutput("doctor", "functions")
-	t.Log(output)
+	h.expectOutput("doctor --ignore no-api-keys,disk-filling,wake-loop", "No problems found")
 	log := h.compose("server", "logs", "reverse-proxy")
 	if denied := regexp.MustCompile(`.*"status":418.*`).FindString(log); denied != "" {
 		t.Errorf("the guide does not list this route: %s", denied)
@@ -163,15 +163,16 @@ func TestShortNameChangesHands(t *testing.T) {
 	h.expectOutput("names release ap", "nothing to release")
 
 	h.enqueue(wiki, "app", 600)
+	_, _, err := h.post(publicURL+"/async-function/app/reject", http.Header{})
+	h.must(err)
+	h.expectOutput("dead-letters ls app", "/reject")
 	h.down(wiki)
 	h.up(photos)
 	h.expectName("app.photos", photos)
 	h.expectOutput("call app /", "not found")
 	refusal, _ := h.awaitOutput("names release app", "unfinished calls")
 	for _, advice := range regexp.MustCompile("`\\S+ ([^`]+)`").FindAllStringSubmatch(refusal, -1) {
-		if output, err := h.awaitOutput(advice[1], ""); err != nil {
-			t.Fatalf("%s: %s", advice[0], output)
-		}
+		h.expectOutput(advice[1], "1 ")
 	}
 	h.expectOutput("names release app --to photos", "now belongs to the project photos")
 	h.up(wiki)

@@ -78,7 +78,8 @@ func (a *App) releaseName(ctx context.Context, name, to string, response *wire.E
 		return "", nil
 	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
 		response.Problem = fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
-			"them, or discard them with `slimfaas calls rm %[1]s --all` and `slimfaas dead-letters purge %[1]s --all`", name)
+			"them, or cancel the calls with `slimfaas calls rm %[1]s --all`. "+
+			"If there are dead letters, run `slimfaas dead-letters purge %[1]s --all`", name)
 		return "", nil
 	}
 	project, err := keeper.ReleaseName(ctx, name, to)

@@ -38,5 +38,6 @@ func serve(w http.ResponseWriter, r *http.Request) {
 }
 
 func main() {
-	log.Fatal(http.ListenAndServe(":8080", http.HandlerFunc(serve)))
+	http.HandleFunc("/{$}", serve)
+	log.Fatal(http.ListenAndServe(":8080", nil))
 }
