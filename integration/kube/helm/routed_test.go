@@ -196,7 +196,7 @@ func (op *operator) checkPreviewNamespace() {
 	defer repeatCall(op.t, "leaving while SlimFaas runs", 50*time.Millisecond, call)()
 	op.runShell(annotate + "SlimFaas/Function-")
 	op.waitForOutput(listedCmd, "preview")
-	op.waitForText("! "+edgeCmd+"explain web.preview", "web.preview")
+	op.waitForText("! "+edgeCmd+"explain web.preview", "has no function of that name")
 	op.runShell(kubectl + `patch service web -p '{"metadata":{"annotations":null},"spec":{"selector":{"app":"web"}}}'`)
 	op.waitForOutput(kubectl+"get endpointslices -l slimfaas.io/installation -o name", "")
 	op.waitForText(edgeCmd+"doctor", "")
