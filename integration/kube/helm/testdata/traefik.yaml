@@ -44,3 +44,4 @@ spec:
             - --global.checknewversion=false
             - --global.sendanonymoususage=false
           readinessProbe: {tcpSocket: {port: 8000}, periodSeconds: 1, timeoutSeconds: 5}
+          resources: {requests: {cpu: 100m}}

@@ -48,6 +48,7 @@ spec:
           ports: [{name: main, containerPort: {{ $port }}}]
           readinessProbe: {tcpSocket: {port: main}, periodSeconds: 1, timeoutSeconds: 5}
           lifecycle: {preStop: {sleep: {seconds: 8}}}
+          resources: {requests: {cpu: 100m}}
           {{- if eq $name "redis" }}
           image: slimfaas/redis-server:dev
           args: [--protected-mode, "no", --save, ""]
