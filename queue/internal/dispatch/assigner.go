@@ -52,6 +52,8 @@ type assigner struct {
 	nextCallExpiryAt    time.Time                 // when the earliest of callExpiries is due, on the monotonic clock
 	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
 	hadSucceeded        map[string]bool           // by function: a call had succeeded before this node became leader
+	lastAttemptAt       map[string]time.Time      // by function, from before its queue was created
+	leaderSince         time.Time
 	// pauses tracks when operators have paused functions, because that time does not count toward a call's
 	// age.
 	pauses pauseTracker
@@ -94,6 +96,8 @@ func newAssigner(
 		callExpiries:        priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
 		firstBusyResponseAt: map[raftcmd.ID]time.Time{},
 		hadSucceeded:        map[string]bool{},
+		lastAttemptAt:       map[string]time.Time{},
+		leaderSince:         now,
 		demandReportUrgent:  true,
 		limits:              limits,
 		uploads:             newUploadTracker(m, now, limits.UploadIdleTimeout),
@@ -111,6 +115,9 @@ func newAssigner(
 	}
 	for _, f := range m.Counters() {
 		a.hadSucceeded[f.Function] = f.Succeeded > 0
+		if atMs := m.LastAttemptUnixMs(f.Function); atMs != 0 {
+			a.lastAttemptAt[f.Function] = now.Add(min(0, time.UnixMilli(atMs).Sub(now)))
+		}
 	}
 	for c := range m.UnfinishedCalls() {
 		a.onCallChanged(fsm.Change{Call: c}, now, true)
@@ -159,6 +166,9 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	a.updateCounts(q, c)
 	a.trackExpiry(c.Call, now)
 	q.updateHistory(&c.Call, isInitialLoad)
+	if c.Call.OrderingKey != 0 {
+		q.keys.update(&c, now)
+	}
 	currentAttempt := a.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
@@ -171,37 +181,57 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	if currentAttempt != nil {
 		a.onAttemptEnded(currentAttempt, c.Call)
 	}
-	switch c.Call.State {
-	case fsm.Queued:
-		// The call is a requeued dead letter (a call that had failed permanently), and keeps its sequence
-		// number. If it became one while waiting, q may still have its old heap entry, with the number marked
-		// in cancelledSeqs so that the entry is skipped. Purge both, or the mark could hide the new entry.
-		if c.PreviousState == fsm.Dead {
-			q.purgeCancelled()
-			q.deadLettersRequeuedAt = now
-		}
-		// A direct grant is proposed together with the Accept command that enqueues the call. The edge gets
-		// it in the response to its submission instead of on its stream.
-		if pending := a.pendingGrants[c.Call.ID]; pending != nil && pending.isDirectGrant && currentAttempt == nil {
-			pending.seq = c.Call.Seq // not queued: the Grant follows in the same log entry, unless it is rolled back
-			return
-		}
-		q.pushDue(queuedCall{c.Call.Seq, c.Call.ID})
-		a.markRunnable(q)
-	case fsm.Delayed:
-		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
-		a.promoteDueCalls(q, now)
-	default:
+	isWaiting := c.Call.State == fsm.Queued || c.Call.State == fsm.Delayed
+	if !isWaiting {
 		delete(a.firstBusyResponseAt, c.Call.ID)
-		if c.Call.State == fsm.Succeeded || (c.Call.State == fsm.Dead && currentAttempt != nil) {
-			q.stall = stall{}
+	}
+	if c.Call.State == fsm.Succeeded || (c.Call.State == fsm.Dead && currentAttempt != nil) {
+		q.stall = stall{}
+	}
+	if c.PreviousState == fsm.Dead {
+		q.deadLettersRequeuedAt = now
+	}
+	if isWaiting && (c.PreviousState == fsm.Dead || currentAttempt != nil) {
+		// A call that returns keeps its sequence number, and q may still have its old heap entry, marked in
+		// cancelledSeqs. Purge both, or the mark could hide the new entry.
+		if _, hasEntry := q.cancelledSeqs[c.Call.Seq]; hasEntry {
+			q.purgeCancelled()
 		}
-		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Delayed) {
-			if pending := a.pendingGrants[c.Call.ID]; pending == nil {
-				q.markCancelled(c.Call.Seq)
-				a.markRunnable(q) // a replica may have been reserved for the call
-			}
-		}
+	}
+	mayStart := isWaiting && !c.Call.IsBlocked
+	wasInHeap := (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Delayed) && !c.WasBlocked
+	switch pending := a.pendingGrants[c.Call.ID]; {
+	case pending != nil && currentAttempt == nil:
+		// The call stays out of the heaps unless its grant is rolled back. A direct grant follows its Accept in the same
+		// log entry, and learns the sequence number here.
+		pending.seq = c.Call.Seq
+		pending.callHasChanged = true
+		pending.callMayStart = mayStart
+	case mayStart:
+		a.enqueue(q, &c, now)
+	case wasInHeap:
+		q.markCancelled(c.Call.Seq)
+		a.markRunnable(q) // a replica may have been reserved for the call
+	}
+}
+
+// enqueue puts a waiting call that is not blocked into one of its function's heaps.
+func (a *assigner) enqueue(q *functionQueue, c *fsm.Change, now time.Time) {
+	call := queuedCall{c.Call.Seq, c.Call.ID}
+	if c.WasBlocked && q.consumeCancelled(call.seq) { // its entry from before it lost its key is valid again
+		a.promoteDueCalls(q, now)
+		a.markRunnable(q)
+		return
+	}
+	if c.Call.State == fsm.Delayed {
+		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), call})
+		a.promoteDueCalls(q, now)
+		return
+	}
+	q.pushDue(call)
+	a.markRunnable(q)
+	if c.WasBlocked {
+		a.expireUnblockedOrphan(q, &c.Call, now)
 	}
 }
 
@@ -216,6 +246,9 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 		delete(a.pendingGrants, c.ID)
 		att.spec, att.holdsSlot, att.countsAsLoad, att.isDirectGrant = pending.spec, true, true, pending.isDirectGrant
 	} else {
+		if !isInitialLoad { // the grant was committed after it had been rolled back, which has requeued the call
+			q.markCancelled(c.Seq)
+		}
 		q.acquireSlot(c.Replica, c.Seq)
 		att.holdsSlot = true
 		if att.session != nil {
@@ -355,6 +388,9 @@ func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Ti
 	f := att.decideFinish(a.observeResult(att, result, now), result, now)
 	f.ID, f.Fence = att.ID, att.Fence
 	att.finishCommand = &f
+	if f.Outcome == raftcmd.OutcomeReleased {
+		att.functionQueue.rate.refund(att.ID)
+	}
 	att.functionQueue.stall.noteSetback(att, &f, result, now)
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	if f.Outcome != raftcmd.OutcomeAwaitingCallback && f.Outcome != raftcmd.OutcomeReleased {
@@ -428,6 +464,8 @@ func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 		} else {
 			q.missingSince = now
 		}
+		q.rate = rateLimiter{leaderSince: a.leaderSince, lastAt: a.lastAttemptAt[name]}
+		q.rate.configure(q.Spec)
 	}
 	return q
 }
@@ -445,6 +483,7 @@ func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
 	}
 	if !isInTable {
 		q.Function = Function{Name: f.Name}
+		q.rate.configure(nil)
 		if q.missingSince.IsZero() {
 			q.missingSince = now
 		}
@@ -452,6 +491,7 @@ func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
 	}
 	a.noteStoppingReplicas(q, f)
 	q.Function, q.missingSince = f, time.Time{}
+	q.rate.configure(f.Spec)
 	clear(q.skipReplicaUntil)
 	for name := range q.throttles {
 		if !q.isReplicaReady(name) { // a different replica may come back under the same name

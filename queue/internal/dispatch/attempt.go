@@ -60,6 +60,9 @@ type pendingGrant struct {
 	spec          *function.Specification
 	isOrphan      bool // the function was deleted: the grant only serves to dead-letter the call
 	isDirectGrant bool // proposed together with the call's Accept command, so its sequence number is not known yet
+	// callHasChanged means that the call has finished, was redriven, or has lost or got its ordering key meanwhile. If
+	// the grant fails, callMayStart then decides whether the call returns to the queue.
+	callHasChanged, callMayStart bool
 }
 
 // session is the leader's view of a lease that an edge or a scaler (the process that scales functions) keeps

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -51,7 +52,7 @@ func (a *assigner) nextBatch(now time.Time) batch {
 	n = min(len(a.callsToExpire), maxBatchCommands-len(b.commands))
 	for _, c := range a.callsToExpire[:n] {
 		b.expiredCalls = append(b.expiredCalls, c)
-		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expiredErrorText})
+		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: cmp.Or(c.reason, expiredErrorText)})
 	}
 	a.callsToExpire = dropFirst(a.callsToExpire, n)
 
@@ -90,8 +91,15 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 		q := a.runnableQueues[visitedCount]
 		visitedCount++
 		q.isRunnable = false
+		if !q.rate.allows(now) {
+			if !q.rate.isInvalid {
+				a.scheduleQueueTimer(q, q.rate.nextAt())
+			}
+			continue
+		}
 		call, replica, ok := q.takeNext(now)
 		if !ok {
+			q.rate.noteNoAttempt(now, q.usedSlots > 0 && q.hasDueCalls())
 			if retryAt := q.nextReplicaUsableAt(now); !retryAt.IsZero() {
 				a.scheduleQueueTimer(q, retryAt)
 			}
@@ -108,6 +116,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 			a.postponeMessage(q, call, now)
 			continue
 		}
+		q.rate.take(call.id, now, q.dueCount() > 0)
 		q.acquireSlot(replica, call.seq)
 		edge.load++
 		pending := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: edge, spec: q.Spec}
@@ -158,6 +167,7 @@ func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 	results = results[len(b.expiredCalls)+len(b.uploadDrops):]
 	for i, pending := range b.grants {
 		if results[i].Code != fsm.OK {
+			pending.functionQueue.rate.refund(pending.id)
 			// The code Stale means that the edge's session has ended while the call still waits, so the call
 			// is requeued. With any other code, the call is no longer waiting.
 			a.rollBackGrant(pending, results[i].Code == fsm.Stale)
@@ -216,6 +226,9 @@ func (a *assigner) rollBackGrant(pending *pendingGrant, requeue bool) {
 	delete(a.pendingGrants, pending.id)
 	pending.session.load--
 	pending.functionQueue.releaseSlot(pending.replica, pending.seq)
+	if pending.callHasChanged {
+		requeue = pending.callMayStart
+	}
 	if requeue {
 		pending.functionQueue.pushDue(pending.queuedCall)
 	}

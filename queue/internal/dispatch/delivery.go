@@ -99,7 +99,13 @@ func (d *Dispatcher) addStreamBacklogs(demands []*wire.FunctionDemand) {
 	d.config.Raft.View(func(m *fsm.Machine) { overflows = fsm.StateOf[*stream.State](m).Overflows() })
 	for _, f := range demands {
 		overflow := overflows[f.GetFunction()]
-		f.Queued += overflow.Ready
-		f.Waiting += overflow.Blocked
+		f.Waiting += overflow.Blocked + overflow.BehindKeys
+		f.Blocked += overflow.BehindKeys
+		if f.GetRateLimit() == "" {
+			f.Queued += overflow.Ready
+		} else {
+			f.Waiting += overflow.Ready
+			f.RateLimited += overflow.Ready
+		}
 	}
 }

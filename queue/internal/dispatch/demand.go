@@ -20,10 +20,10 @@ const maxReportBytes = wire.MaxBusMessage - 4<<10
 // zero makes the next demand report urgent.
 func (a *assigner) updateCounts(q *functionQueue, c fsm.Change) {
 	oldCounts := q.counts
-	if counter := q.counts.counterFor(c.PreviousState); counter != nil && *counter > 0 {
+	if counter := q.counts.counterFor(c.PreviousState, c.WasBlocked); counter != nil && *counter > 0 {
 		*counter--
 	}
-	if counter := q.counts.counterFor(c.Call.State); counter != nil {
+	if counter := q.counts.counterFor(c.Call.State, c.Call.IsBlocked); counter != nil {
 		*counter++
 	}
 	q.countsChanged = true
@@ -51,6 +51,7 @@ func (a *assigner) takeDemand(includeUnchanged bool, now time.Time) []*wire.Func
 		// Forget the queue of a deleted function once it is empty and its zero counts have been reported.
 		if q.isObsolete() {
 			delete(a.queues, name)
+			a.lastAttemptAt[name] = q.rate.lastAt
 		}
 	}
 	a.demandReportUrgent = false
@@ -78,11 +79,11 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 
 // currentDemand returns the queue's call counts for a demand report. Two of the fields have similar names:
 // Awaiting counts the calls that await the function's callback, and Waiting counts the delayed calls, which
-// are scheduled for later or back off before a retry.
+// are scheduled for later or back off before a retry, and those that wait for their ordering key or the rate limit.
 func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
 		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaitingCallback,
-		Waiting: q.counts.delayed,
+		Waiting: q.counts.delayed + q.counts.blocked, Blocked: q.counts.blocked,
 	}
 	d.WorkingReplicas, d.Abandoned = q.workingReplicas()
 	// NextTryInMs is the time until the earliest delayed call may be attempted.
@@ -90,6 +91,7 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 		d.HasNextTry = true
 		d.NextTryInMs = uint64(max(0, dueAtMs-now.UnixMilli()))
 	}
+	q.applyRateLimit(d, now)
 	// Responses in which the function says that it is busy lower its concurrency limit. Report the lowered
 	// limit, if any.
 	q.addThrottleInfo(d, now)

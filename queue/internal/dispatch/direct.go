@@ -31,7 +31,7 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil // the edge has submitted the call again
 	}
 	q := a.getOrCreateQueue(function, now)
-	if q.hasDueCalls() {
+	if q.hasDueCalls() || q.rate.limit != "" { // only assignCalls spaces attempts
 		return nil
 	}
 	replica, ok := q.pickReplica(now, nil)

@@ -62,7 +62,9 @@ func (fx *fixture) acceptWithDirectGrantAndFault(name string, s *session, fault 
 	fx.lastCallID++
 	id := raftcmd.ID{15: byte(fx.lastCallID), 14: byte(fx.lastCallID >> 8)}
 	reservation := fx.assigner.tryReserveDirectGrant(id, name, s.ID, fx.now)
-	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
+	commands := []raftcmd.Command{
+		raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), OrderingKey: fx.orderingKey},
+	}
 	if reservation == nil {
 		fx.commit(commands...)
 		return nil

@@ -471,6 +471,23 @@ func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
 	})
 }
 
+// BlockedKeys returns a few ordering keys of each function for which calls wait, the most important first.
+func (d *Dispatcher) BlockedKeys() (keys []BlockedKey) {
+	d.config.Raft.View(func(m *fsm.Machine) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.assigner == nil {
+			return
+		}
+		for _, q := range d.assigner.queues {
+			if q.counts.blocked > 0 {
+				keys = append(keys, q.blockedKeys(m, time.Now())...)
+			}
+		}
+	})
+	return keys
+}
+
 // usePublicNames replaces the stored names in a list by those that scalers and edges know.
 func (d *Dispatcher) usePublicNames(demands []*wire.FunctionDemand) {
 	for _, f := range demands {

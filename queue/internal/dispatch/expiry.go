@@ -11,6 +11,8 @@ import (
 type callExpiry struct {
 	atMs int64
 	id   raftcmd.ID
+	// reason is the dead letter's error, if the call expires for another reason than its age.
+	reason string
 
 	// An operator can pause a function, and its calls do not age meanwhile. The remaining fields are needed
 	// to extend the expiry by that time. storedExpiryMs is the call's original expiry, and atMs includes the

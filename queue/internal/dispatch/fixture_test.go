@@ -20,6 +20,7 @@ type fixture struct {
 	lastLogIndex uint64
 	lastCallID   uint64
 	functions    map[string]Function
+	orderingKey  uint64 // of the calls that are accepted next
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -62,7 +63,7 @@ func (fx *fixture) acceptCall(name string) raftcmd.ID {
 	fx.lastCallID++
 	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
-	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")})
+	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), OrderingKey: fx.orderingKey})
 	return id
 }
 
@@ -70,7 +71,9 @@ func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOpti
 	fx.lastCallID++
 	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], fx.lastCallID)
-	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: options})
+	fx.commit(raftcmd.Accept{
+		ID: id, Function: name, Payload: []byte("x"), AcceptOptions: options, OrderingKey: fx.orderingKey,
+	})
 	return id
 }
 

@@ -51,6 +51,8 @@ type delayedCall struct {
 type functionQueue struct {
 	Function
 	callHistory
+	keys keyHistory
+	rate rateLimiter
 
 	// The lanes hold the calls that are ready to start: Queued, or Delayed until a past time.
 	dueCalls, refusedCalls, lostCalls lane
@@ -58,7 +60,7 @@ type functionQueue struct {
 	lastSeq                           uint64                     // the highest sequence number that has been in a lane
 
 	delayedCalls priority.Heap[delayedCall] // Delayed and not yet due, by due time
-	// cancelledSeqs holds the sequence numbers of calls that were cancelled or otherwise finished, but are
+	// cancelledSeqs holds the sequence numbers of calls that have finished or lost their ordering key, but are
 	// still in one of the heaps. They are removed lazily.
 	cancelledSeqs map[uint64]struct{}
 
@@ -85,11 +87,15 @@ type functionQueue struct {
 	deadLettersRequeuedAt time.Time // when permanently failed calls were last requeued by this leader, or zero
 }
 
-// callCounts holds the number of unfinished calls in each state.
-type callCounts struct{ queued, running, awaitingCallback, delayed uint64 }
+// callCounts holds the number of unfinished calls in each state. Those that wait for their ordering key count only as
+// blocked.
+type callCounts struct{ queued, running, awaitingCallback, delayed, blocked uint64 }
 
 // counterFor returns the counter for a state, or nil for a final state.
-func (c *callCounts) counterFor(s fsm.State) *uint64 {
+func (c *callCounts) counterFor(s fsm.State, isBlocked bool) *uint64 {
+	if isBlocked {
+		return &c.blocked
+	}
 	switch s {
 	case fsm.Queued:
 		return &c.queued
@@ -113,6 +119,7 @@ func newFunctionQueue(name string) *functionQueue {
 		delayedCalls: priority.New(func(a, b delayedCall) bool {
 			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
 		}),
+		keys:              keyHistory{unblockedAtMs: map[uint64]int64{}, retries: map[uint64]retryingHolder{}},
 		cancelledSeqs:     map[uint64]struct{}{},
 		slotsByReplica:    map[string]int{},
 		skipReplicaUntil:  map[string]time.Time{},

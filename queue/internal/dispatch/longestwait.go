@@ -26,15 +26,16 @@ func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.D
 // longestWait returns the longest time that one of the first waitSampleSize due calls has waited for an
 // attempt.
 func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time.Duration) {
-	if !q.hasDueCalls() {
+	if !q.hasDueCalls() || !q.rate.allows(now) {
 		return 0
 	}
 	for queued := range q.sampleDue(waitSampleSize) {
 		c, ok := m.Call(queued.id)
-		if !ok || c.State != fsm.Queued && c.State != fsm.Delayed {
+		if !ok || c.IsBlocked || (c.State != fsm.Queued && c.State != fsm.Delayed) {
 			continue
 		}
-		dueSince := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
+		dueSince := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs, q.keys.unblockedAtMs[c.Seq]))
+		dueSince = maxTime(dueSince, q.rate.nextAt())
 		if q.deadLettersRequeuedAt.After(dueSince) {
 			dueSince = q.deadLettersRequeuedAt // a requeued dead letter may be days old, but is due only since it was requeued
 		}

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"time"
 
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -99,11 +100,24 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 	}
 	att.finishCommand = &raftcmd.Finish{
 		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
-		Error: "the function has not existed for " + typed.FormatDuration(a.limits.OrphanedCallTimeout),
+		Error: a.orphanErrorText(),
 	}
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	a.releaseSlot(att)
 	if att.session != nil {
 		a.releaseEdgeLoad(att)
+	}
+}
+
+func (a *assigner) orphanErrorText() string {
+	return "the function has not existed for " + typed.FormatDuration(a.limits.OrphanedCallTimeout)
+}
+
+// expireUnblockedOrphan ends an orphan that has just got its ordering key. Housekeeping would end only one call of each
+// key in a round.
+func (a *assigner) expireUnblockedOrphan(q *functionQueue, c *fsm.Call, now time.Time) {
+	isOld := now.Sub(time.UnixMilli(c.EnqueuedUnixMs)) >= a.limits.OrphanedCallTimeout
+	if isOld && c.Origin == nil && a.isLongDeleted(q, now) {
+		a.callsToExpire = append(a.callsToExpire, callExpiry{id: c.ID, reason: a.orphanErrorText()})
 	}
 }

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -19,7 +20,12 @@ import (
 func TestRandomEventsPreserveInvariants(t *testing.T) {
 	testkit.SkipUnderRace(t)
 	t.Parallel()
-	for seed := range uint64(60) {
+	const seedsWithoutKeys = 60
+	seeds := uint64(120)
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		seeds = 3000
+	}
+	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 1))
 		fx := newFixture(t)
 		names := []string{"a", "b", "c"}
@@ -32,6 +38,9 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 		var sentAttempts []*attempt
 		var uncommittedBatches []batch
 		for range 400 {
+			if seed >= seedsWithoutKeys {
+				fx.orderingKey = random.Uint64N(3)
+			}
 			edge := edges[random.IntN(len(edges))]
 			// Reconnect an edge whose session has ended.
 			if fx.assigner.sessions[edge.ID] != edge {
@@ -144,6 +153,9 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			t.Fatalf("seed %d: %d calls never finish", seed, unfinished)
 		}
 		for name, q := range fx.assigner.queues {
+			if len(q.keys.retries)+len(q.keys.unblockedAtMs) > 0 {
+				t.Fatalf("seed %d: %s remembers %+v", seed, name, q.keys)
+			}
 			if q.usedSlots != 0 || len(q.slotsByReplica) != 0 || q.counts != (callCounts{}) {
 				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, q.usedSlots, q.slotsByReplica, q.counts)
 			}
@@ -201,8 +213,13 @@ func (fx *fixture) checkInvariants(seed uint64) {
 		for _, p := range q.delayedCalls.Items() {
 			countEntry(p.queuedCall)
 		}
-		if n := fx.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running ||
-			n.Awaiting != q.counts.awaitingCallback || n.Waiting != q.counts.delayed {
+		var n callCounts
+		for c := range fx.machine.UnfinishedCalls() {
+			if c.Function == name {
+				*n.counterFor(c.State, c.IsBlocked)++
+			}
+		}
+		if n != q.counts {
 			fx.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
 		}
 	}
@@ -223,7 +240,7 @@ func (fx *fixture) checkInvariants(seed uint64) {
 	for c := range fx.machine.UnfinishedCalls() {
 		switch c.State {
 		case fsm.Queued, fsm.Delayed:
-			if queueEntries[c.ID] == 0 {
+			if queueEntries[c.ID] == 0 && !c.IsBlocked {
 				fx.t.Fatalf("seed %d: waiting call %s is in no queue", seed, c.ID)
 			}
 		default:

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -50,6 +51,30 @@ func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
 	}
 }
 
+// Among failing calls and across changes of the leader, each key keeps its order and attempts keep their distance.
+func TestSimulatedOrderAndRate(t *testing.T) {
+	testkit.SkipUnderRace(t)
+	t.Parallel()
+	seeds := uint64(40)
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		seeds = 1000
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := newSimulation(t, seed)
+			s.keyCount = s.Uint64N(20)
+			s.setRateLimit([]function.RateLimit{"", "50/1s", "100/1m", "1/10s"}[s.IntN(4)])
+			s.submit(succeeds, 1+s.IntN(300))
+			s.submit(crashesReplica, s.IntN(11))
+			s.submit(neverResponds, s.IntN(11))
+			s.run()
+			s.checkInvariants(seed)
+			s.checkFinalStates()
+		})
+	}
+}
+
 type simulatedEvent struct {
 	at time.Time
 	do func()
@@ -68,6 +93,10 @@ type simulation struct {
 	isDown                    map[string]bool
 	wasLost                   map[raftcmd.ID]bool
 	timesSent                 map[raftcmd.ID]uint32
+	keyCount                  uint64
+	predecessors              map[raftcmd.ID]raftcmd.ID // the previous call with the same key
+	lastOfKey                 map[uint64]raftcmd.ID
+	lastSentAt                time.Time
 }
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
@@ -77,6 +106,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		events:    priority.New(func(a, b simulatedEvent) bool { return a.at.Before(b.at) }),
 		behaviors: map[raftcmd.ID]callBehavior{}, inFlight: map[string][]*attempt{}, isDown: map[string]bool{},
 		wasLost: map[raftcmd.ID]bool{}, timesSent: map[raftcmd.ID]uint32{},
+		predecessors: map[raftcmd.ID]raftcmd.ID{}, lastOfKey: map[uint64]raftcmd.ID{},
 	}
 	s.retryAfter = []time.Duration{0, time.Second, 5 * time.Second, maxRetryAfter}[s.IntN(4)]
 	s.arrivalPeriod = []time.Duration{time.Millisecond, time.Minute, 10 * time.Minute}[s.IntN(3)]
@@ -105,7 +135,17 @@ func (s *simulation) after(d time.Duration, do func()) {
 
 func (s *simulation) submit(behavior callBehavior, count int) {
 	for range count {
-		s.after(s.upTo(s.arrivalPeriod), func() { s.behaviors[s.acceptCall("f")] = behavior })
+		s.after(s.upTo(s.arrivalPeriod), func() {
+			if s.keyCount > 0 {
+				s.orderingKey = s.Uint64N(s.keyCount + 1)
+			}
+			id := s.acceptCall("f")
+			s.behaviors[id] = behavior
+			if previous, ok := s.lastOfKey[s.orderingKey]; ok && s.orderingKey != 0 {
+				s.predecessors[id] = previous
+			}
+			s.lastOfKey[s.orderingKey] = id
+		})
 	}
 	if behavior != alwaysBusy {
 		s.callsToFinish += uint64(count)
@@ -149,6 +189,7 @@ func (s *simulation) deliver(att *attempt) {
 		return
 	}
 	s.timesSent[att.ID]++
+	s.checkOrderAndRate(att)
 	s.inFlight[att.Replica] = append(s.inFlight[att.Replica], att)
 	s.checkIsolation(s.inFlight[att.Replica])
 	duration := s.upTo(300 * time.Millisecond)
@@ -200,6 +241,17 @@ func (s *simulation) updateTable(replica string) {
 	}
 	s.functions["f"] = f
 	s.assigner.setFunction(f, true, s.now)
+}
+
+func (s *simulation) checkOrderAndRate(att *attempt) {
+	if previous, ok := s.predecessors[att.ID]; ok && s.getCall(previous).FinishedUnixMs == 0 {
+		s.t.Fatalf("call %d starts before the end of %+v", att.Seq, s.getCall(previous))
+	}
+	interval, _ := att.spec.Configuration.DefaultAsync.RateLimit.Interval()
+	if gap := s.now.Sub(s.lastSentAt); interval > 0 && gap < interval-timerTolerance {
+		s.t.Fatalf("call %d starts %s after the previous attempt, want %s", att.Seq, gap, interval)
+	}
+	s.lastSentAt = s.now
 }
 
 func (s *simulation) checkIsolation(onReplica []*attempt) {

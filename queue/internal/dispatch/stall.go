@@ -47,8 +47,9 @@ func (q *functionQueue) sampleStall(now time.Time) {
 	keepsRefusing := len(q.refusals) >= refusalsBeforePause
 	keepsReconnecting := !q.unreachableSince.IsZero() && q.usedSlots > 0 &&
 		now.Sub(q.stall.setbackAt) < 2*maxUnreachableSkip
+	waitsForRate := !q.rate.allows(now) && now.Sub(q.stall.setbackAt) > wire.ReportInterval
 	switch {
-	case !q.hasDueCalls() && !keepsRefusing && !keepsReconnecting:
+	case waitsForRate, !q.hasDueCalls() && !keepsRefusing && !keepsReconnecting:
 		q.stall.since = time.Time{}
 	case q.stall.since.IsZero():
 		q.stall.since = now

@@ -27,6 +27,8 @@ const callsPerChunk = 512
 // chunk is the backlog's unit of allocation. It is filled from the start, and the element of a removed call
 // is not reused.
 type chunk struct {
+	// orderingKeys is nil until a call has a key. It comes first, so that the garbage collector scans nothing else.
+	orderingKeys   *[callsPerChunk]uint64
 	calls          [callsPerChunk]compactCall
 	addedCount     int // number of calls ever added to the chunk
 	remainingCount int // number of calls not yet removed
@@ -52,13 +54,24 @@ func (b *backlog) callAt(position uint32) *compactCall {
 	return &b.chunks[position/callsPerChunk].calls[position%callsPerChunk]
 }
 
+func (b *backlog) orderingKeyAt(position uint32) uint64 {
+	return b.chunks[position/callsPerChunk].orderingKeyAt(int(position % callsPerChunk))
+}
+
+func (c *chunk) orderingKeyAt(offset int) uint64 {
+	if c.orderingKeys == nil {
+		return 0
+	}
+	return c.orderingKeys[offset]
+}
+
 func (b *backlog) find(id raftcmd.ID) (position uint32, ok bool) {
 	// The table does not store whole IDs, so the callback confirms each candidate position.
 	return b.positionByID.find(id, func(candidate uint32) bool { return b.callAt(candidate).id == id })
 }
 
 // add appends a call, which must be newer than all earlier calls.
-func (b *backlog) add(compact compactCall) {
+func (b *backlog) add(compact compactCall, orderingKey uint64) {
 	var c *chunk
 	if n := len(b.chunkOrder); n > 0 {
 		c = b.chunks[b.chunkOrder[n-1]]
@@ -68,6 +81,12 @@ func (b *backlog) add(compact compactCall) {
 	}
 	position := b.chunkOrder[len(b.chunkOrder)-1]*callsPerChunk + uint32(c.addedCount)
 	c.calls[c.addedCount] = compact
+	if orderingKey != 0 {
+		if c.orderingKeys == nil {
+			c.orderingKeys = new([callsPerChunk]uint64)
+		}
+		c.orderingKeys[c.addedCount] = orderingKey
+	}
 	c.addedCount++
 	c.remainingCount++
 	b.callCount++
@@ -110,13 +129,13 @@ func (b *backlog) remove(position uint32) compactCall {
 	return removed
 }
 
-// all yields the calls in order of acceptance.
-func (b *backlog) all() iter.Seq[*compactCall] {
-	return func(yield func(*compactCall) bool) {
+// all yields the calls and their ordering keys in order of acceptance.
+func (b *backlog) all() iter.Seq2[*compactCall, uint64] {
+	return func(yield func(*compactCall, uint64) bool) {
 		for _, chunkNumber := range b.chunkOrder {
 			c := b.chunks[chunkNumber]
 			for i := range c.addedCount {
-				if compact := &c.calls[i]; compact.seq != 0 && !yield(compact) {
+				if compact := &c.calls[i]; compact.seq != 0 && !yield(compact, c.orderingKeyAt(i)) {
 					return
 				}
 			}
@@ -143,7 +162,8 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 	if !ok {
 		return nil, false
 	}
-	c := m.expandCall(m.backlog.remove(position))
+	orderingKey := m.backlog.orderingKeyAt(position)
+	c := m.expandCall(m.backlog.remove(position), orderingKey)
 	// Outside the backlog, a call remembers the hash of its stored record, to subtract it from the state hash
 	// (Machine.Hash) when the record changes.
 	c.storedHash = recordHash(BucketCall, numberKey(c.seq), encodeCall(c))
@@ -153,11 +173,11 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 }
 
 // expandCall returns the full form of a backlog entry.
-func (m *Machine) expandCall(compact compactCall) *call {
+func (m *Machine) expandCall(compact compactCall, orderingKey uint64) *call {
 	return &call{
 		id: compact.id, seq: compact.seq, function: m.functionsByNumber[compact.functionNumber],
-		enqueuedAtMs: compact.enqueuedAtMs,
-		payloadSize:  compact.sizeAndExternalBit &^ externalBit, isExternal: compact.isExternal(), state: Queued,
+		enqueuedAtMs: compact.enqueuedAtMs, orderingKey: orderingKey,
+		payloadSize: compact.sizeAndExternalBit &^ externalBit, isExternal: compact.isExternal(), state: Queued,
 	}
 }
 
@@ -177,7 +197,7 @@ func (m *Machine) moveToBacklog(c *call) {
 	}
 	m.backlog.add(compactCall{
 		id: c.id, seq: c.seq, enqueuedAtMs: c.enqueuedAtMs, functionNumber: c.function.number, sizeAndExternalBit: size,
-	})
+	}, c.orderingKey)
 	if len(m.spareCalls) < maxSpareCalls {
 		*c = call{}
 		m.spareCalls = append(m.spareCalls, c)

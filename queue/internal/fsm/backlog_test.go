@@ -39,7 +39,7 @@ func TestBacklogMatchesMapModel(t *testing.T) {
 		for range 40_000 {
 			seq++
 			// sizeAndExternalBit packs the payload size and a flag. Its value does not matter here.
-			b.add(compactCall{id: id(seq), seq: seq, sizeAndExternalBit: uint32(seq)})
+			b.add(compactCall{id: id(seq), seq: seq, sizeAndExternalBit: uint32(seq)}, 0)
 			isPresent[seq] = true
 			if random.IntN(3) == 0 {
 				remove(1 + random.Uint64N(seq+10))

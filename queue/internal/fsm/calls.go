@@ -42,6 +42,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	newCall.enqueuedAtMs = a.nowMs
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
+	newCall.orderingKey = cmd.OrderingKey
 	a.setAttributes(newCall, cmd.Attributes)
 	payload := cmd.Payload
 	if payload == nil {
@@ -97,6 +98,9 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	if target.state != Queued && target.state != Delayed {
 		return Result{Code: Conflict, Detail: "call is neither queued nor waiting"}
 	}
+	if target.isBlocked() {
+		return Result{Code: Conflict, Detail: "another call holds the ordering key"}
+	}
 	if !a.isSessionLive(cmd.Session) {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
@@ -107,6 +111,7 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	target.attemptCount++
 	target.maxAttempts = cmd.MaxAttempts
 	target.startedAtMs = a.nowMs
+	target.function.lastGrantAtMs = a.nowMs
 	a.setCallState(target, Running)
 	return Result{IssuedID: a.entryIndex}
 }
@@ -272,13 +277,25 @@ func (a *applier) dropResponse(c *call) {
 // setCallState changes the state of a call, updates the counters and the usage, and emits a Change.
 func (a *applier) setCallState(c *call, state State) {
 	previousState := c.state
+	wasBlocked := c.isBlocked()
 	c.state = state
 	c.function.counters.countTransition(previousState, state)
 	a.Machine.updateUnfinishedUsage(c, previousState, state)
 	a.markDirty(c)
-	a.changes = append(a.changes, Change{Call: c.toCall(), PreviousState: previousState})
-	if previousState != 0 && c.isOwned() {
-		owner, entry := a.ownerOf(c)
+	if c.orderingKey != 0 {
+		if id, ok := a.updateOrderingKey(c, previousState); ok {
+			other, _ := a.Call(id)
+			a.emitCallChange(Change{Call: other, PreviousState: other.State, WasBlocked: !other.IsBlocked})
+		}
+	}
+	a.emitCallChange(Change{Call: c.toCall(), PreviousState: previousState, WasBlocked: wasBlocked})
+}
+
+// emitCallChange reports a change to the machine's watchers and, unless the call is new, to the kind that owns it.
+func (a *applier) emitCallChange(change Change) {
+	a.changes = append(a.changes, change)
+	if change.PreviousState != 0 && change.Call.Origin != nil {
+		owner, entry := a.ownerOf(change.Call.Origin)
 		owner.CallChanged(entry, &a.changes[len(a.changes)-1].Call)
 	}
 }
@@ -320,7 +337,7 @@ func (c *call) toCall() Call {
 		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attemptCount, MaxAttempts: c.maxAttempts,
 		EnqueuedUnixMs: c.enqueuedAtMs, StartedUnixMs: c.startedAtMs, FinishedUnixMs: c.finishedAtMs,
 		LastStatus: c.lastStatus, LastError: c.lastError, PayloadSize: c.payloadSize, FinishOrder: c.finishOrder,
-		External: c.isExternal,
+		External: c.isExternal, OrderingKey: c.orderingKey, IsBlocked: c.isBlocked(),
 	}
 	if extras := c.extras; extras != nil {
 		snapshot.ExpireUnixMs = extras.expiresAtMs

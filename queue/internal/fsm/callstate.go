@@ -28,7 +28,8 @@ type callState struct {
 	callsByResponseExpiry                   priority.Heap[*call]
 	deadLetterCount                         int // across all functions
 
-	attributesBySeq map[uint64]string // of the calls that have attributes
+	usesOrderingKeys bool              // the record MetaKeyOrdering exists
+	attributesBySeq  map[uint64]string // of the calls that have attributes
 
 	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of the uploads in progress
@@ -59,13 +60,15 @@ func newCallState() callState {
 // function holds the per-function state: its interned name, counters, usage and dead letters (calls that have
 // failed permanently).
 type function struct {
-	name        string
-	number      uint32 // index into functionsByNumber; may differ between nodes
-	counters    Counters
-	usage       Usage
-	deadLetters callList
-	storedCalls int  // in any state
-	dirty       bool // the counters must be written once the current log entry is applied
+	name          string
+	number        uint32 // index into functionsByNumber; may differ between nodes
+	counters      Counters
+	usage         Usage
+	deadLetters   callList
+	keys          orderingKeys
+	lastGrantAtMs int64 // see Machine.LastAttemptUnixMs
+	storedCalls   int   // in any state
+	dirty         bool  // the counters must be written once the current log entry is applied
 }
 
 // call is the in-memory state of a call that is not in the backlog. The payload stays in the store. Times are
@@ -80,6 +83,7 @@ type call struct {
 	// seq is the sequence number assigned on acceptance, and the key of the call's record in the store.
 	seq             uint64
 	finishOrder     uint64 // 1 for the first call that finished, and so on; 0 while unfinished
+	orderingKey     uint64 // 0 if the call has none
 	enqueuedAtMs    int64
 	startedAtMs     int64
 	nextAttemptAtMs int64
@@ -204,6 +208,9 @@ func (m *Machine) loadCall(op Op) error {
 	m.updateUnfinishedUsage(c, 0, c.state)
 	m.addRequestUsage(c)
 	m.unfinishedOutsideBacklog.pushBack(c)
+	if c.orderingKey != 0 {
+		m.loadOrderingKey(c)
+	}
 	m.moveToBacklog(c) // only if c has not changed since it was accepted
 	return nil
 }

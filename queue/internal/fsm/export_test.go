@@ -17,14 +17,17 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	if m.installationID != "" {
 		add(BucketMeta, metaKeyInstallation, []byte(m.installationID))
 	}
+	if m.usesOrderingKeys {
+		add(BucketMeta, []byte(MetaKeyOrdering), []byte{1})
+	}
 	add(BucketMeta, metaKeyMachineMetadata, m.encodeMetadata())
 	// The backlog stores waiting calls in a compact form, which expandCall converts to the full one.
 	calls := make([]*call, 0, len(m.callsOutsideBacklog)+m.backlog.callCount)
 	for _, c := range m.callsOutsideBacklog {
 		calls = append(calls, c)
 	}
-	for compact := range m.backlog.all() {
-		calls = append(calls, m.expandCall(*compact))
+	for compact, orderingKey := range m.backlog.all() {
+		calls = append(calls, m.expandCall(*compact, orderingKey))
 	}
 	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 	for _, c := range calls {

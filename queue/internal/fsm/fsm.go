@@ -127,6 +127,9 @@ type Call struct {
 	External              bool   // sent by an external caller without an API key
 
 	Origin *Origin // nil unless a kind owns the call; read-only
+
+	OrderingKey uint64 // 0 if the call has none
+	IsBlocked   bool   // Queued or Delayed, while another call holds the ordering key
 }
 
 // Topic identifies the type of object that a Change describes.
@@ -153,6 +156,7 @@ type Change struct {
 	Topic         Topic
 	Call          Call  // TopicCall
 	PreviousState State // TopicCall: the previous state, or 0 for a new call
+	WasBlocked    bool  // TopicCall: the previous Call.IsBlocked, which can change while the state stays the same
 
 	Session    *Session    // TopicSession
 	Lock       *Lock       // TopicLock; its Session is 0 if the lock was released

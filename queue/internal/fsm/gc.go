@@ -98,7 +98,7 @@ func (a *applier) dropCall(c *call) {
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
 		if c.isOwned() {
-			owner, entry := a.ownerOf(c)
+			owner, entry := a.ownerOf(c.extras.origin)
 			owner.DeadLetterDropped(entry, c.id)
 		} else {
 			a.removePayload(c)

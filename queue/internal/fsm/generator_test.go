@@ -202,6 +202,9 @@ func (g *generator) withRandomCaller(a raftcmd.Accept) raftcmd.Accept {
 	}
 	a.External = g.IntN(2) == 0
 	a.Attributes = "ab"[:len(a.Payload)%3]
+	if len(a.Payload) >= 30 {
+		a.OrderingKey = 1 + g.lastID/30
+	}
 	if a.Key != "" {
 		a.Caller = raftcmd.Caller{1 + byte(g.IntN(4))}
 	}

@@ -24,6 +24,11 @@ func Load(appliedIndex uint64, forEachRecord func(func(Op) error) error, kinds .
 	// Finished calls are listed in the order in which they finished, so they can be added only once all are
 	// known.
 	m.addLoadedFinishedCalls()
+	for _, f := range m.functionsByNumber {
+		if f.counters.Accepted > 0 {
+			f.lastGrantAtMs = m.nowMs
+		}
+	}
 	err = m.loadOwnedCalls()
 	if err != nil {
 		return nil, err

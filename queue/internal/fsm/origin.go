@@ -23,7 +23,7 @@ type Origin struct {
 
 // CallOwner is implemented by the state of a kind that uses Entry.AcceptOwnedCall.
 type CallOwner interface {
-	// CallChanged is called after one of the kind's calls has changed its state, whichever command caused that.
+	// CallChanged is called after one of the kind's calls has changed its State or IsBlocked, by any command.
 	CallChanged(e *Entry, c *Call)
 	// DeadLetterDropped is called after one of the kind's dead letters was purged or has expired.
 	DeadLetterDropped(e *Entry, id raftcmd.ID)
@@ -43,6 +43,7 @@ type OwnedCall struct {
 	PayloadSize    uint32
 	Body           *Body // nil unless the body is stored in parts
 	EnqueuedUnixMs int64 // since when the call counts as waiting
+	OrderingKey    uint64
 }
 
 // PayloadSeq returns the sequence number under which the call's payload is stored.
@@ -53,20 +54,21 @@ func (c *Call) PayloadSeq() uint64 {
 	return c.Seq
 }
 
-// AcceptOwnedCall enqueues a call that the kind owns (see Origin). It returns false if the ID is in use. The kind
+// AcceptOwnedCall enqueues a call that the kind owns (see Origin). ok is false if the ID is in use. The kind
 // must keep the payload until the call has succeeded, was cancelled, or was dropped as a dead letter.
-func (e *Entry) AcceptOwnedCall(owned OwnedCall) bool {
+func (e *Entry) AcceptOwnedCall(owned OwnedCall) (isBlocked, ok bool) {
 	a := e.applier
 	if a.hasCall(owned.ID) {
-		return false
+		return false, false
 	}
 	c := a.addCall(owned.ID, owned.Function)
 	c.enqueuedAtMs, c.payloadSize = owned.EnqueuedUnixMs, owned.PayloadSize
 	c.extras = &callExtras{
 		uploadedBody: owned.Body, origin: &Origin{Kind: e.kindNumber, PayloadSeq: owned.PayloadSeq, Tag: owned.Tag},
 	}
+	c.orderingKey = owned.OrderingKey
 	a.setCallState(c, Queued)
-	return true
+	return c.isBlocked(), true
 }
 
 // AbandonCall makes sure that an unfinished call of the kind gets no further attempt. A waiting call is cancelled
@@ -130,9 +132,9 @@ func (c *call) isOwned() bool { return c.extras != nil && c.extras.origin != nil
 
 func (c *call) isAbandoned() bool { return c.extras != nil && c.extras.isAbandoned }
 
-// ownerOf returns the kind that owns c, and its handle on the entry.
-func (a *applier) ownerOf(c *call) (CallOwner, *Entry) {
-	number := c.extras.origin.Kind
+// ownerOf returns the kind that owns a call, and its handle on the entry.
+func (a *applier) ownerOf(origin *Origin) (CallOwner, *Entry) {
+	number := origin.Kind
 	return a.kinds[number].state.(CallOwner), &Entry{applier: a, kindNumber: number}
 }
 
@@ -170,8 +172,11 @@ func (m *Machine) loadOwnedCalls() error {
 
 // Flags in the state byte of a call's record.
 const (
-	recordHasOrigin   = 0x80 // the origin follows the state byte
-	recordIsAbandoned = 0x40
+	recordHasOrigin      = 0x80 // the origin follows the state byte
+	recordIsAbandoned    = 0x40
+	recordHasOrderingKey = 0x20 // the key follows the state byte and the origin
+
+	recordFlags = recordHasOrigin | recordIsAbandoned | recordHasOrderingKey
 )
 
 // RecordHasOrigin reports whether a value of BucketCall names an origin, which older releases cannot read.
@@ -181,10 +186,15 @@ func RecordHasOrigin(record []byte) bool {
 
 // appendStateAndOrigin appends the state byte of a call's record, and the origin if there is one.
 func appendStateAndOrigin(b []byte, c *call) []byte {
-	if !c.isOwned() {
-		return append(b, byte(c.state))
+	state := byte(c.state)
+	if c.orderingKey != 0 {
+		state |= recordHasOrderingKey
 	}
-	state, origin := byte(c.state)|recordHasOrigin, c.extras.origin
+	if !c.isOwned() {
+		return append(b, state)
+	}
+	state |= recordHasOrigin
+	origin := c.extras.origin
 	if c.extras.isAbandoned {
 		state |= recordIsAbandoned
 	}

@@ -278,6 +278,9 @@ func checkUsage(m *Machine, store memStore) error {
 
 // checkInvariants checks that the machine is consistent in itself and with the store.
 func checkInvariants(m *Machine, store memStore) error {
+	if err := checkOrderingKeys(m); err != nil {
+		return err
+	}
 	if err := checkUsage(m, store); err != nil {
 		return err
 	}

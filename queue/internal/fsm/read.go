@@ -30,7 +30,7 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	}
 	// The backlog stores calls that have not changed since they were accepted, in a compact form. expandCall
 	// restores the full internal form, and toCall converts that to the exported one.
-	return m.expandCall(*m.backlog.callAt(position)).toCall(), true
+	return m.expandCall(*m.backlog.callAt(position), m.backlog.orderingKeyAt(position)).toCall(), true
 }
 
 // UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
@@ -44,14 +44,14 @@ func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
 			outsideBacklog = append(outsideBacklog, c)
 		}
 		slices.SortFunc(outsideBacklog, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
-		for compact := range m.backlog.all() {
+		for compact, orderingKey := range m.backlog.all() {
 			for len(outsideBacklog) > 0 && outsideBacklog[0].seq < compact.seq {
 				if !yield(outsideBacklog[0].toCall()) {
 					return
 				}
 				outsideBacklog = outsideBacklog[1:]
 			}
-			if !yield(m.expandCall(*compact).toCall()) {
+			if !yield(m.expandCall(*compact, orderingKey).toCall()) {
 				return
 			}
 		}
@@ -236,6 +236,15 @@ func (m *Machine) CountersOf(name string) Counters {
 		return f.counters
 	}
 	return Counters{}
+}
+
+// LastAttemptUnixMs returns a time after which no attempt of the function has started, or 0 if none ever has. It is not
+// stored, so it is exact only for an attempt since Load, and may differ between nodes.
+func (m *Machine) LastAttemptUnixMs(name string) int64 {
+	if f, ok := m.functions[name]; ok {
+		return f.lastGrantAtMs
+	}
+	return 0
 }
 
 // StoresAnythingOf reports whether a function has an idempotency key or a call in any state. That includes dead

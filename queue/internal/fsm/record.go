@@ -49,6 +49,9 @@ func estimateCallRecordSize(c *call) int {
 	if c.state != Queued || c.extras != nil {
 		n += 64
 	}
+	if c.orderingKey != 0 {
+		n += binary.MaxVarintLen64
+	}
 	if c.isOwned() {
 		n += len(c.extras.origin.Tag)
 	}
@@ -61,6 +64,9 @@ func estimateCallRecordSize(c *call) int {
 func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
 	b = appendStateAndOrigin(b, c)
+	if c.orderingKey != 0 {
+		b = binary.AppendUvarint(b, c.orderingKey)
+	}
 	b = appendString(b, c.function.name)
 	b = binary.AppendUvarint(b, uint64(c.attemptCount))
 	b = binary.AppendUvarint(b, uint64(c.maxAttempts))
@@ -109,12 +115,15 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 		return nil, errMalformedRecord
 	}
 	stateAndFlags := value[callStateOffset]
-	c := &call{seq: binary.BigEndian.Uint64(key), state: State(stateAndFlags &^ (recordHasOrigin | recordIsAbandoned))}
+	c := &call{seq: binary.BigEndian.Uint64(key), state: State(stateAndFlags &^ recordFlags)}
 	copy(c.id[:], value)
 	r := recordReader{buf: value[callStateOffset+1:]}
 	var origin *Origin
 	if RecordHasOrigin(value) {
 		origin = &Origin{Kind: r.readByte(), PayloadSeq: r.readUint(), Tag: r.readString()}
+	}
+	if stateAndFlags&recordHasOrderingKey != 0 {
+		c.orderingKey = r.readUint()
 	}
 	c.function = m.internFunction(r.readString())
 	c.attemptCount, c.maxAttempts = uint32(r.readUint()), uint32(r.readUint())

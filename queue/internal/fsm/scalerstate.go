@@ -61,6 +61,10 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 			m.installationID = string(o.Value)
 			return true, nil
 		}
+		if string(o.Key) == MetaKeyOrdering {
+			m.usesOrderingKeys = true
+			return true, nil
+		}
 		return true, m.decodeMetadata(o.Value)
 	case BucketActivity:
 		// internFunction returns the function's state, creating it if necessary. Using its name as the key

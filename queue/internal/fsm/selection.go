@@ -55,12 +55,12 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	}
 	if remaining := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
 		// The backlog stores calls in a compact form, which identifies the function by a number.
-		for compact := range m.backlog.all() {
+		for compact, orderingKey := range m.backlog.all() {
 			if remaining == 0 {
 				break
 			}
 			if s.matches(compact.seq, Queued) && (fn == nil || compact.functionNumber == fn.number) {
-				selected = append(selected, m.expandCall(*compact).toCall())
+				selected = append(selected, m.expandCall(*compact, orderingKey).toCall())
 				remaining--
 			}
 		}

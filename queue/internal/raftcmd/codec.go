@@ -143,6 +143,9 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		if flags&flagAttributes != 0 {
 			w.writeString(c.Attributes, MaxAttributesBytes)
 		}
+		if flags&flagOrderingKey != 0 {
+			w.writeUint(c.OrderingKey)
+		}
 		w.buf = append(w.buf, c.Payload...)
 	case PutPart:
 		w.writeID(c.ID)
@@ -286,7 +289,8 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 	r := reader{buf: body}
 	var c Command
 	switch op {
-	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller, opAcceptWithAttributes:
+	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller, opAcceptWithAttributes,
+		opAcceptWithOrderingKey:
 		a := Accept{ID: r.readID(), Function: r.readString(MaxNameBytes)}
 		var flags acceptFlags
 		switch op {
@@ -294,7 +298,7 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 			flags = flagOptions
 		case opAcceptWithBody:
 			flags = flagOptions | flagBody
-		case opAcceptWithCaller, opAcceptWithAttributes:
+		case opAcceptWithCaller, opAcceptWithAttributes, opAcceptWithOrderingKey:
 			flags = acceptFlags(r.readUint8())
 		}
 		if flags&flagOptions != 0 {
@@ -308,6 +312,9 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		}
 		if flags&flagAttributes != 0 {
 			a.Attributes = r.readString(MaxAttributesBytes)
+		}
+		if flags&flagOrderingKey != 0 {
+			a.OrderingKey = r.readUint()
 		}
 		a.External = flags&flagExternal != 0
 		if op.hasAcceptFlags() && (a.opcode() != op || a.encodingFlags() != flags) {
@@ -393,8 +400,10 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		c = RewindClock{ToUnixMs: r.readInt()}
 	case opSetInstallation:
 		c = SetInstallation{ID: r.readString(MaxNameBytes)}
-	case opKindCommand, opKindCommandVersion8:
-		k := KindCommand{Kind: r.readUint8(), NeedsVersion8: op == opKindCommandVersion8}
+	case opKindCommand, opKindCommandVersion8, opKindCommandVersion9:
+		k := KindCommand{
+			Kind: r.readUint8(), NeedsVersion8: op == opKindCommandVersion8, NeedsVersion9: op == opKindCommandVersion9,
+		}
 		k.Body, r.buf = r.buf, nil
 		k.BodyOffset = uint32(bodyEndOffset - len(k.Body))
 		c = k
@@ -410,17 +419,18 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 // acceptFlags lists the optional fields of an encoded Accept, beyond its ID, function and payload.
 type acceptFlags uint8
 
-// Each flag corresponds to a field of Accept that is set: External, AcceptOptions, Body, Caller or Attributes.
+// Each flag corresponds to a field of Accept that is set.
 const (
 	flagExternal acceptFlags = 1 << iota
 	flagOptions
 	flagBody
 	flagCaller
 	flagAttributes
+	flagOrderingKey
 )
 
 func (op opcode) hasAcceptFlags() bool {
-	return op == opAcceptWithCaller || op == opAcceptWithAttributes
+	return op == opAcceptWithCaller || op == opAcceptWithAttributes || op == opAcceptWithOrderingKey
 }
 
 func (a Accept) encodingFlags() (flags acceptFlags) {
@@ -441,6 +451,9 @@ func (a Accept) encodingFlags() (flags acceptFlags) {
 	}
 	if a.Attributes != "" {
 		flags |= flagAttributes
+	}
+	if a.OrderingKey != 0 {
+		flags |= flagOrderingKey
 	}
 	return flags
 }

@@ -54,6 +54,9 @@ func sampleCommands() []Command {
 		Finish{ID: id, Fence: 1, Outcome: OutcomeDead, Response: []byte("answer"), IsExcerpt: true},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
 		KindCommand{Kind: 7, Body: []byte("newer command"), NeedsVersion8: true},
+		KindCommand{Kind: 7, Body: []byte("newest command"), NeedsVersion9: true},
+		Accept{ID: id, Function: "f", Payload: []byte("body"), OrderingKey: 1 << 63},
+		Accept{ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1}, Attributes: "a", OrderingKey: 1},
 		Accept{
 			ID: id, Function: "f", Payload: []byte("body"), Caller: Caller{1, 7: 2},
 			AcceptOptions: AcceptOptions{Key: "k", MaxKeys: 7},
@@ -111,6 +114,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 		// Opcodes are numbered in the order they were introduced. Each case compares with the last opcode of
 		// version want-1.
 		switch op := c.opcode(); {
+		case op > opFinishWithExcerpt:
+			want = 9
 		case op > opFinishWithAttributes:
 			want = 8
 		case op > opRewindClock:

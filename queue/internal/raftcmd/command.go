@@ -59,6 +59,8 @@ type Accept struct {
 	// Attributes is an opaque wire.CallAttributes, or empty. Unlike Payload, it is kept in memory, and until the call
 	// is dropped.
 	Attributes string
+	// OrderingKey, unless it is 0, makes the call wait for the function's earlier calls with the same value.
+	OrderingKey uint64
 }
 
 // Caller is an opaque identifier of the sender of a call. It is the same for all calls from one sender.
@@ -118,7 +120,8 @@ type Hash [16]byte
 
 // Grant starts an attempt of a call, and assigns it to a session and a replica. The index of the log entry
 // becomes the attempt's fencing token, which tells its result from late results of earlier attempts. The
-// result is a conflict unless the call is Queued or Delayed, and stale if the session is not live.
+// result is a conflict unless the call is Queued or Delayed and holds its ordering key, if it has one. It is stale
+// if the session is not live.
 type Grant struct {
 	ID          ID
 	Session     uint64
@@ -280,6 +283,7 @@ type KindCommand struct {
 	// NeedsVersion8 makes older releases refuse the entry. Without it, they would ignore the parts of Body that they do
 	// not know, and their state would diverge.
 	NeedsVersion8 bool
+	NeedsVersion9 bool // likewise; at most one of the two is set
 }
 
 // RewindClock sets back the state machine's clock, which otherwise only advances. It repairs a clock that a

@@ -6,7 +6,7 @@ package raftcmd
 // An entry is written in the oldest version that supports all of its commands, so nodes of two releases
 // interoperate until a new feature is used. A node that reads a newer version stops before it applies
 // anything.
-const Version = 8
+const Version = 9
 
 // VersionWithCaller is the first version in which an Accept, the command that enqueues a call, says who made
 // the call: Accept.Caller identifies the client, and Accept.External marks an external client without an API
@@ -28,10 +28,13 @@ const VersionWithAttributes = 7
 // Version8 is the first version that supports KindCommand.NeedsVersion8, and the opcodes that follow its own.
 const Version8 = 8
 
+// VersionWithOrdering is the first version that supports Accept.OrderingKey and KindCommand.NeedsVersion9.
+const VersionWithOrdering = 9
+
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock, 7: opFinishWithAttributes, 8: opFinishWithExcerpt,
+	6: opRewindClock, 7: opFinishWithAttributes, 8: opFinishWithExcerpt, 9: opKindCommandVersion9,
 }
 
 // opcode identifies the type and layout of an encoded command.
@@ -91,9 +94,17 @@ const (
 	opKindCommandVersion8 // like opKindCommand
 	opMarkLost
 	opFinishWithExcerpt // like opFinishWithAttributes
+
+	// Added in version 9.
+
+	opAcceptWithOrderingKey // like opAcceptWithCaller, with flagOrderingKey
+	opKindCommandVersion9   // like opKindCommand
 )
 
 func (a Accept) opcode() opcode {
+	if a.OrderingKey != 0 {
+		return opAcceptWithOrderingKey
+	}
 	if a.Attributes != "" {
 		return opAcceptWithAttributes
 	}
@@ -130,6 +141,9 @@ func (f CollectGarbage) opcode() opcode {
 }
 
 func (k KindCommand) opcode() opcode {
+	if k.NeedsVersion9 {
+		return opKindCommandVersion9
+	}
 	if k.NeedsVersion8 {
 		return opKindCommandVersion8
 	}

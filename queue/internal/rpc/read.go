@@ -40,6 +40,7 @@ func (s *Server) GetCall(
 	resp.Call.Attributes = []byte(attributes)
 	if r.Msg.GetWithRequest() {
 		resp.Request = s.loadRequest(call)
+		resp.Call.OrderingKey = orderingKeyText(call, resp.GetRequest())
 		resp.Call.LastResponse, _ = s.loadLastResponse(call)
 	}
 	return connect.NewResponse(resp), nil
@@ -77,6 +78,7 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 			request := s.loadRequest(c)
 			// Beginning is the preview: the first bytes of the encoded request.
 			wireCalls[i].Beginning = request[:min(len(request), requestPreviewBytes)]
+			wireCalls[i].OrderingKey = orderingKeyText(c, request)
 			text, bytesRead := s.loadLastResponse(c)
 			wireCalls[i].LastResponse = text
 			remainingBytes -= bytesRead
@@ -120,7 +122,7 @@ func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 		MaxTries:       maxAttempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
-		Stream: delivery.Stream, StreamMessageId: delivery.MessageID,
+		Stream: delivery.Stream, StreamMessageId: delivery.MessageID, BlockedBy: s.blockerOf(c),
 	}
 }
 

@@ -117,6 +117,8 @@ type Dispatcher interface {
 	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
 	// replica counts.
 	Demand() (*wire.DemandReport, error)
+	// BlockedKeys returns a few ordering keys of each function for which calls wait.
+	BlockedKeys() []dispatch.BlockedKey
 	// IsIdle reports whether this node is the leader and no function has unfinished calls.
 	IsIdle() bool
 	// TryReserveDirectGrant reserves a concurrency slot for the first attempt of a call that is being accepted. It returns

@@ -110,6 +110,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	for _, d := range report.GetFunctions() {
 		byFunction[d.GetFunction()] = d
 	}
+	s.addBlockedKeys(byFunction)
 	for _, f := range functions {
 		if f.DeadLetters == 0 {
 			continue

@@ -105,12 +105,13 @@ type commandOrigin struct {
 // consumed, which is more than 1 for an accept with frames.
 func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (consumed int, err error) {
 	switch op := ops[opIndex].GetOp().(type) {
-	case *wire.Op_Accept:
-		storedName, err := su.server.storedNameForNewCall(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
+	case *wire.Op_Accept, *wire.Op_OrderedAccept:
+		accept, _ := ops[opIndex].AcceptAndKey()
+		storedName, err := su.server.storedNameForNewCall(ctx, accept.GetFunction(), accept.GetWorkload())
 		if err != nil {
 			return 0, err
 		}
-		return su.addAccept(op.Accept, storedName, ops, opIndex), nil
+		return su.addAccept(storedName, ops, opIndex), nil
 	case *wire.Op_AcceptFrame:
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
@@ -121,6 +122,8 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 		return 1, su.addDataWrite(ctx, op.WriteData, opIndex)
 	case *wire.Op_Publish:
 		return 1, su.addPublish(ctx, op.Publish, opIndex)
+	case *wire.Op_OrderedPublish:
+		return 1, su.addPublish(ctx, op.OrderedPublish, opIndex)
 	case *wire.Op_Callback:
 		return 1, su.addCallback(ctx, op.Callback, opIndex)
 	case *wire.Op_Cancel:
@@ -163,7 +166,7 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 	case *wire.Op_SetScale:
 		su.addScaleOverride(op.SetScale, opIndex)
 	default:
-		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, wire.DetailUnknownOp)
 	}
 	return 1, nil
 }
@@ -211,7 +214,8 @@ func (su *submission) checkLength(fieldName, value string, opIndex int) bool {
 
 // addAccept adds an accept (a new call) together with the frames that follow it, and returns the number of
 // operations consumed. storedName is the function name under which the call is stored.
-func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.Op, opIndex int) (consumed int) {
+func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) (consumed int) {
+	a, orderingKey := ops[opIndex].AcceptAndKey()
 	consumed = 1
 	for opIndex+consumed < len(ops) && bytes.Equal(ops[opIndex+consumed].GetAcceptFrame().GetId(), a.GetId()) &&
 		ops[opIndex+consumed].GetAcceptFrame() != nil {
@@ -226,6 +230,8 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 		return consumed
 	}
 	switch {
+	case !su.supportsOrderingKey(orderingKey):
+		return refuse(wire.Code_CODE_INVALID, wire.DetailUnknownOp)
 	case a.GetFunction() == "":
 		return refuse(wire.Code_CODE_INVALID, "function is empty")
 	case len(a.GetFunction()) > maxNameBytes:
@@ -269,7 +275,9 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "the body's part count does not match its size")
 	}
-	accept := raftcmd.Accept{ID: id, Function: storedName, Payload: payload, AcceptOptions: options, Body: body}
+	accept := raftcmd.Accept{
+		ID: id, Function: storedName, Payload: payload, AcceptOptions: options, Body: body, OrderingKey: orderingKey,
+	}
 	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
 		// Set the fields that describe the caller only if every node can decode them. During a rolling
 		// upgrade, older nodes may not.
@@ -284,7 +292,8 @@ func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.O
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
 	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first
 	// attempt itself, and 0 otherwise.
-	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
+	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 &&
+		!su.isKeyHeld(storedName, orderingKey) {
 		if reservation := su.server.config.Dispatcher.TryReserveDirectGrant(id, storedName,
 			a.GetRunSession()); reservation != nil {
 			su.addCommand(reservation.GrantCommand(), commandOrigin{firstOp: opIndex, reservation: reservation})

@@ -49,6 +49,7 @@ func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage
 		// The state machine checks this again, in case the stream is deleted and created anew meanwhile.
 		Access:        stream.Access{Internal: caller.GetInternal() || caller.GetTrusted(), Namespace: caller.GetNamespace()},
 		CreatePrivate: scope.Private || !caller.GetCreatesPublic(), IsAnonymous: m.GetAnonymous(), Key: m.GetKey(),
+		OrderingKey: m.GetOrderingKey(),
 	}
 	if scope.Private {
 		publication.Access.Namespace = scope.Namespace

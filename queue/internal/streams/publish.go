@@ -26,6 +26,7 @@ type Publication struct {
 	Audience    *string
 	IsAnonymous bool   // the publisher is external and has no API key
 	Key         []byte // see wire.PublishMessage
+	OrderingKey uint64 // likewise; every queue node must support it
 }
 
 // PreparePublish returns the command that appends a message. Propose it, and pass its result to PublishResult. A
@@ -93,6 +94,10 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 		}},
 	}
 	s.useVersion2IfSupported(command, p)
+	if p.OrderingKey != 0 {
+		command.Version = stream.Version3
+		command.GetAppend().OrderingKey = p.OrderingKey
+	}
 	diskFullReason, freeBytes := s.config.Node.CallRejectionReason(), uint64(max(0, s.config.Node.AvailableBytes()))
 	var result fsm.Result
 	s.config.Node.View(func(m *fsm.Machine) {

@@ -76,8 +76,9 @@ func (s *Stream) moveBacklog(from uint64) {
 
 // Overflow counts the messages of a subscriber that are not calls yet.
 type Overflow struct {
-	Ready   uint64 // they become calls as fast as the function starts the earlier ones
-	Blocked uint64 // they wait until one of MaxUnfinishedDeliveries calls ends
+	Ready      uint64 // they become calls as fast as the function starts the earlier ones
+	Blocked    uint64 // they wait until one of MaxUnfinishedDeliveries calls ends
+	BehindKeys uint64 // they wait until one of MaxBlockedDeliveries calls gets its ordering key
 }
 
 // Overflows returns the overflow of each function that has one, by stored name. s may be nil.
@@ -90,7 +91,9 @@ func (s *State) Overflows() map[string]Overflow {
 		for _, sub := range stream.subscriptions {
 			if o := stream.overflow(sub); o != (Overflow{}) {
 				sum := all[sub.record.GetFunction()]
-				all[sub.record.GetFunction()] = Overflow{Ready: sum.Ready + o.Ready, Blocked: sum.Blocked + o.Blocked}
+				all[sub.record.GetFunction()] = Overflow{
+					Ready: sum.Ready + o.Ready, Blocked: sum.Blocked + o.Blocked, BehindKeys: sum.BehindKeys + o.BehindKeys,
+				}
 			}
 		}
 	}
@@ -102,7 +105,9 @@ func (s *Stream) overflow(sub *subscription) Overflow {
 	switch {
 	case sub.record.GetSuspended():
 		return Overflow{}
-	case sub.countByState[fsm.Queued] == 0:
+	case sub.blocked.total >= MaxBlockedDeliveries:
+		return Overflow{BehindKeys: count}
+	case sub.startable() == 0:
 		return Overflow{Blocked: count}
 	}
 	return Overflow{Ready: count}

@@ -18,15 +18,19 @@ const (
 	// MaxUnfinishedDeliveries is how many may be unfinished. The difference lets later messages pass those that are
 	// running, or that wait for a retry or a callback.
 	MaxUnfinishedDeliveries = 1000
+	// MaxBlockedDeliveries is how many may wait for their ordering keys. They count against neither limit above.
+	MaxBlockedDeliveries = 10_000
 )
 
 // delivery is a call that delivers a message. It exists until the call has succeeded, was cancelled, or was dropped
 // as a dead letter.
 type delivery struct {
-	id       raftcmd.ID
-	function string
-	state    fsm.State
-	use      *messageUse
+	id          raftcmd.ID
+	function    string
+	state       fsm.State
+	isBlocked   bool
+	orderingKey uint64
+	use         *messageUse
 	// subscription is nil once the subscription has ended or the message has left the stream. The call then no longer
 	// counts for the subscription, whatever becomes of it.
 	subscription *subscription
@@ -61,7 +65,7 @@ func (d *delivery) isInProgress() bool {
 func (d *delivery) detach() {
 	if sub := d.subscription; sub != nil {
 		delete(sub.deliveries, d.use.number)
-		sub.countByState[d.state]--
+		sub.count(d, -1)
 		d.subscription = nil
 	}
 }
@@ -79,12 +83,26 @@ func (s *Stream) hasAttemptInProgress(function string) bool {
 	return false
 }
 
+// count adds a delivery in its current state to the subscription's counts, or removes it if delta is -1.
+func (sub *subscription) count(d *delivery, delta int) {
+	sub.countByState[d.state] += delta
+	if d.isBlocked {
+		sub.blocked.count(d, delta)
+	}
+}
+
+// startable returns the number of deliveries whose first attempt could start.
+func (sub *subscription) startable() int { return sub.countByState[fsm.Queued] - sub.blocked.queued }
+
+func (sub *subscription) windowHasSpace() bool {
+	return sub.startable() < MaxQueuedDeliveries && sub.blocked.total < MaxBlockedDeliveries &&
+		len(sub.deliveries)-sub.countByState[fsm.Dead]-sub.blocked.total < MaxUnfinishedDeliveries
+}
+
 // fillWindow turns the subscription's next messages into calls while its window has space.
 func (a applier) fillWindow(stream *Stream, sub *subscription) {
 	record := sub.record
-	for !record.GetSuspended() && record.GetNext() <= stream.record.GetLast() &&
-		sub.countByState[fsm.Queued] < MaxQueuedDeliveries &&
-		len(sub.deliveries)-sub.countByState[fsm.Dead] < MaxUnfinishedDeliveries {
+	for !record.GetSuspended() && record.GetNext() <= stream.record.GetLast() && sub.windowHasSpace() {
 		number := record.GetNext()
 		record.Next++
 		sub.isDirty = true
@@ -97,9 +115,10 @@ func (a applier) fillWindow(stream *Stream, sub *subscription) {
 			PayloadSeq: m.payloadSeq, PayloadSize: m.payloadSize, Body: stream.messages.bodies[m.payloadSeq],
 			// Autoscaling and alerts thus see how long the message has waited, including the time outside the window.
 			EnqueuedUnixMs: max(m.appendedAtMs, record.GetStartedUnixMs()),
+			OrderingKey:    stream.deliveryKey(m),
 		}
-		if a.entry.AcceptOwnedCall(call) {
-			a.addDelivery(stream, sub, number, &call, fsm.Queued)
+		if isBlocked, ok := a.entry.AcceptOwnedCall(call); ok {
+			a.addDelivery(stream, sub, number, &call, fsm.Queued, isBlocked)
 		} else {
 			a.countGap(stream, sub, "")
 		}
@@ -123,7 +142,9 @@ func deliveryID(sub *subscription, number uint64, m message) raftcmd.ID {
 }
 
 // addDelivery registers a call. sub is nil if the call belongs to no subscription.
-func (s *State) addDelivery(stream *Stream, sub *subscription, number uint64, call *fsm.OwnedCall, state fsm.State) {
+func (s *State) addDelivery(
+	stream *Stream, sub *subscription, number uint64, call *fsm.OwnedCall, state fsm.State, isBlocked bool,
+) {
 	use := stream.uses[number]
 	if use == nil {
 		use = &messageUse{
@@ -131,13 +152,16 @@ func (s *State) addDelivery(stream *Stream, sub *subscription, number uint64, ca
 		}
 		stream.uses[number] = use
 	}
-	d := &delivery{id: call.ID, function: call.Function, state: state, use: use, subscription: sub}
+	d := &delivery{
+		id: call.ID, function: call.Function, state: state, isBlocked: isBlocked, orderingKey: call.OrderingKey,
+		use: use, subscription: sub,
+	}
 	use.deliveries = append(use.deliveries, d)
 	use.countDelivery(state, 1)
 	s.deliveries[d.id] = d
 	if sub != nil {
 		sub.deliveries[number] = d
-		sub.countByState[state]++
+		sub.count(d, 1)
 	}
 }
 
@@ -154,8 +178,7 @@ func (a applier) abandon(d *delivery) {
 func (s *State) CallChanged(e *fsm.Entry, c *fsm.Call) {
 	d := s.deliveries[c.ID]
 	if sub := d.subscription; sub != nil {
-		sub.countByState[d.state]--
-		sub.countByState[c.State]++
+		sub.count(d, -1)
 		if d.isInProgress() && c.State != fsm.Queued || c.State == fsm.Succeeded {
 			sub.record.LastStatus, sub.isDirty = c.LastStatus, true
 		}
@@ -166,6 +189,10 @@ func (s *State) CallChanged(e *fsm.Entry, c *fsm.Call) {
 	d.use.countDelivery(c.State, 1)
 	d.use.countDelivery(d.state, -1)
 	d.state = c.State
+	d.isBlocked = c.IsBlocked
+	if d.subscription != nil {
+		d.subscription.count(d, 1)
+	}
 	s.touch(d.use.stream)
 	if c.State == fsm.Succeeded || c.State == fsm.Cancelled {
 		applier{State: s, entry: e}.removeDelivery(d)

@@ -91,6 +91,9 @@ func (n *node) restart() *node {
 func (n *node) encode(c *wire.StreamCommand, payload []byte) raftcmd.Command {
 	c.MaxBytes, c.MaxStreams = n.maxBytes, 4
 	c.Version = n.version
+	if c.GetAppend().GetOrderingKey() != 0 {
+		c.Version = Version3
+	}
 	c.SequenceFloor = n.sequenceFloor
 	command, err := EncodeCommand(c, payload)
 	if err != nil {

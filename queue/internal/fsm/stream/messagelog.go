@@ -8,6 +8,7 @@ type message struct {
 	payloadSeq   uint64 // the key of its payload, and of its record
 	appendedAtMs int64
 	fingerprint  uint64 // of the ID that the publishing edge generated
+	orderingKey  uint64 // 0 if it has none
 	payloadSize  uint32
 	bodySize     uint32
 	audience     uint32 // 1 + an index into State.audiences, or 0 if every subscriber gets the message

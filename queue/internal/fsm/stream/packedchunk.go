@@ -6,24 +6,26 @@ import (
 )
 
 // messageFields holds the fields of a message as numbers.
-type messageFields [6]uint64
+type messageFields [7]uint64
 
 func (m message) fields() messageFields {
 	return messageFields{
 		m.payloadSeq, uint64(m.appendedAtMs), m.fingerprint, uint64(m.payloadSize), uint64(m.bodySize), uint64(m.audience),
+		m.orderingKey,
 	}
 }
 
 func (f messageFields) message() message {
 	return message{
 		payloadSeq: f[0], appendedAtMs: int64(f[1]), fingerprint: f[2],
-		payloadSize: uint32(f[3]), bodySize: uint32(f[4]), audience: uint32(f[5]),
+		payloadSize: uint32(f[3]), bodySize: uint32(f[4]), audience: uint32(f[5]), orderingKey: f[6],
 	}
 }
 
 // packedChunk holds consecutive messages with frame-of-reference encoding: each field is stored as its difference
 // from the lowest value in the chunk, in as few bytes as the largest difference needs. Neighbouring messages differ
-// little except in their fingerprints, so one typically takes 10 to 17 bytes instead of 40.
+// little except in their fingerprints, so one typically takes 10 to 17 bytes instead of 48, and 8 more
+// if there are ordering keys.
 type packedChunk struct {
 	rows    []byte // rowSize bytes for each message, and then padding, so that any field can be read as a uint64
 	rowSize int

@@ -74,6 +74,7 @@ func (s *simulation) randomCommands() (commands []raftcmd.Command) {
 			request := s.newAppend()
 			if s.version == Version2 {
 				request = s.newKeyedAppend(pick(r, "", "", "", strconv.Itoa(r.IntN(9))), pick[uint32](r, 0, 50))
+				request.OrderingKey = pick[uint64](r, 0, 0, 1, 2)
 			}
 			request.Audience = pick(r, nil, nil, nil, new(""), new("team"))
 			if r.IntN(8) == 0 {
@@ -152,6 +153,9 @@ func (s *simulation) step(commands []raftcmd.Command) {
 func describeAll(state *State) (all []any) {
 	for _, stream := range state.all {
 		all = append(all, stream.Info(), stream.Subscriptions(), stream.heldBytes, stream.backlog)
+		for _, sub := range stream.subscriptions {
+			all = append(all, sub.blocked.total, sub.blocked.queued, sub.blocked.largestKey())
+		}
 	}
 	return all
 }
@@ -222,7 +226,7 @@ func (s *simulation) checkSubscription(
 	case got.AcknowledgedThrough >= firstOwed || got.AcknowledgedThrough+1 < info.First,
 		isCaughtUp && (got.AcknowledgedThrough != firstOwed-1 || got.Lag != uint64(len(model.owed))):
 		s.t.Fatalf("%d messages are owed, starting at %d: %+v", len(model.owed), firstOwed, got)
-	case !isCaughtUp && got.Active && sub.countByState[fsm.Queued] < MaxQueuedDeliveries:
+	case !isCaughtUp && got.Active && sub.startable() < MaxQueuedDeliveries:
 		s.t.Fatalf("the window has space: %+v", got)
 	}
 }

@@ -17,9 +17,10 @@ import (
 // The key of every record is a number from the machine's sequence, so Load sees a stream before its subscriptions
 // and messages, and the messages in order. The first byte of the value is one of these types.
 const (
-	recordStream       = 1 + iota // a wire.StreamRecord follows
-	recordSubscription            // a wire.StreamSubscriptionRecord follows
-	recordMessage                 // see encodeMessage
+	recordStream         = 1 + iota // a wire.StreamRecord follows
+	recordSubscription              // a wire.StreamSubscriptionRecord follows
+	recordMessage                   // see encodeMessage
+	recordOrderedMessage            // likewise, but an ordering key in 8 bytes follows the type
 )
 
 // recordKeySize makes keys 8 bytes long with the kind's number, for which the store has a fast path.
@@ -57,7 +58,12 @@ func (r *storedRecord) deleteRecord(e *fsm.Entry) {
 // encodeMessage returns the record of a message: its type, the fingerprint in 8 bytes, the numbers that loadMessage
 // reads as unsigned varints, and, if it has an audience, the byte 1 and that namespace.
 func (s *State) encodeMessage(stream *Stream, number uint64, m *message, body *fsm.Body) []byte {
-	b := binary.BigEndian.AppendUint64(append(make([]byte, 0, 48), recordMessage), m.fingerprint)
+	b := append(make([]byte, 0, 48), recordMessage)
+	if m.orderingKey != 0 {
+		b[0] = recordOrderedMessage
+		b = binary.BigEndian.AppendUint64(b, m.orderingKey)
+	}
+	b = binary.BigEndian.AppendUint64(b, m.fingerprint)
 	var parts fsm.Body
 	if body != nil {
 		parts = *body
@@ -96,16 +102,20 @@ func (s *State) Load(key, value []byte) error {
 		s.addSubscription(s.streamByID(record.GetStream()), id, record).storedValue = slices.Clone(value)
 		return nil
 	case recordMessage:
-		return s.loadMessage(id, value[1:])
+		return s.loadMessage(id, 0, value[1:])
+	case recordOrderedMessage:
+		if len(value) > 1+8 {
+			return s.loadMessage(id, binary.BigEndian.Uint64(value[1:]), value[1+8:])
+		}
 	}
 	return errMalformedRecord
 }
 
-func (s *State) loadMessage(payloadSeq uint64, value []byte) error {
+func (s *State) loadMessage(payloadSeq, orderingKey uint64, value []byte) error {
 	if len(value) < 8 {
 		return errMalformedRecord
 	}
-	m := message{payloadSeq: payloadSeq, fingerprint: binary.BigEndian.Uint64(value)}
+	m := message{payloadSeq: payloadSeq, fingerprint: binary.BigEndian.Uint64(value), orderingKey: orderingKey}
 	var streamID, number, appendedAtMs, payloadSize, bodySize, bodySeq, parts, partSize, checksum uint64
 	rest, ok := readNumbers(value[8:],
 		&streamID, &number, &appendedAtMs, &payloadSize, &bodySize, &bodySeq, &parts, &partSize, &checksum)
@@ -196,7 +206,8 @@ func (s *State) LoadCalls(calls []fsm.Call) error {
 		}
 		s.addDelivery(stream, sub, t.number, &fsm.OwnedCall{
 			ID: c.ID, Function: c.Function, PayloadSeq: c.Origin.PayloadSeq, PayloadSize: c.PayloadSize, Body: c.Body,
-		}, c.State)
+			OrderingKey: c.OrderingKey,
+		}, c.State, c.IsBlocked)
 	}
 	for _, stream := range s.all {
 		for _, number := range slices.Sorted(maps.Keys(stream.uses)) {

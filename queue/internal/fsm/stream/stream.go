@@ -30,9 +30,12 @@ const kindNumber = 5
 // idempotency keys, eras and skipping.
 const Version2 = 2
 
+// Version3 adds ordering keys. Only a command that has one uses it.
+const Version3 = 3
+
 // Kind registers the stream state machine. EncodeCommand builds its commands.
 var Kind = fsm.Kind{
-	Number: kindNumber, Name: "stream", Version: Version2, SuppliesRemovedValues: true,
+	Number: kindNumber, Name: "stream", Version: Version3, SuppliesRemovedValues: true,
 	New: func() fsm.KindState {
 		return &State{byName: map[string]*Stream{}, deliveries: map[raftcmd.ID]*delivery{}}
 	},
@@ -99,7 +102,8 @@ func EncodeCommand(c *wire.StreamCommand, payload []byte) (raftcmd.Command, erro
 		return nil, fmt.Errorf("encoding a stream command: %w", err)
 	}
 	return raftcmd.KindCommand{
-		Kind: kindNumber, Body: append(body, payload...), NeedsVersion8: c.GetVersion() >= Version2,
+		Kind: kindNumber, Body: append(body, payload...),
+		NeedsVersion8: c.GetVersion() == Version2, NeedsVersion9: c.GetVersion() >= Version3,
 	}, nil
 }
 

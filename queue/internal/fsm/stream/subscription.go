@@ -19,6 +19,7 @@ type subscription struct {
 	// them lie before record.Next, and the other messages before it are done.
 	deliveries   map[uint64]*delivery
 	countByState [fsm.Cancelled + 1]int // of deliveries
+	blocked      blockedDeliveries
 }
 
 var resultNoSubscription = fsm.Result{Code: fsm.NotFound, Detail: "the function does not subscribe to the stream"}

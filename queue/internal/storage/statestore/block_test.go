@@ -372,8 +372,8 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// fileVersionWithOrigins is the newest file version that this release knows.
-	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithOrigins+1) })
+	// fileVersionWithOrdering is the newest file version that this release knows.
+	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithOrdering+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
 	}

@@ -199,6 +199,12 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 			return err
 		}
 	}
+	if bucket == fsm.BucketMeta && namedValues[fsm.MetaKeyOrdering] != nil {
+		err = raiseVersion(w.tx, fileVersionWithOrdering)
+		if err != nil {
+			return err
+		}
+	}
 	// Some buckets pack many small values into one bbolt value, a block (see block.go).
 	if layout, ok := blockLayoutOf(bucket); ok {
 		if err := w.writeBlockBucket(layout, seqValues); err != nil {

@@ -94,8 +94,11 @@ const fileVersionBase = 4
 const fileVersionWithKinds = 5
 
 // fileVersionWithOrigins is the version of a file that has contained a call with an fsm.Origin. It too is raised
-// only with the first such record. It is the newest version.
+// only with the first such record.
 const fileVersionWithOrigins = 6
+
+// fileVersionWithOrdering is the version of a file that has contained an ordering key. It is the newest version.
+const fileVersionWithOrdering = 7
 
 // metaChecksumID stands in for the bucket number, which every checksum covers, for values in bucketMeta.
 const metaChecksumID fsm.Bucket = 255
@@ -260,8 +263,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 		if err != nil {
 			return err
 		}
-		if version > fileVersionWithOrigins {
-			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithOrigins, ErrNewerVersion)
+		if version > fileVersionWithOrdering {
+			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithOrdering, ErrNewerVersion)
 		}
 		if err := checkBuckets(tx); err != nil {
 			return err
