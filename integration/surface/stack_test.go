@@ -270,8 +270,8 @@ func (s *stack) probeRoutes() {
 	s.probe(http.MethodPost, "/function/lazy/hello/you", http.Header{"Prefer": {"respond-async"}}, "text")
 	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "text")
 	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "another text")
-	for _, name := range []string{"Slimfaas-Delay", "Slimfaas-Max-Age", "Slimfaas-Keep-Result"} {
-		invalid := http.Header{name: {"wrong"}}
+	for _, name := range []string{"Slimfaas-Delay", "Slimfaas-Max-Age", "Slimfaas-Keep-Result", "Slimfaas-Ordering-Key"} {
+		invalid := http.Header{name: {strings.Repeat("wrong", 50)}}
 		if status, _, _ := s.cluster.Do(0, http.MethodPost, "/async-function/steady/x", invalid,
 			nil); status == http.StatusBadRequest {
 			s.facts.Add("header %s is read", strings.ToLower(name))

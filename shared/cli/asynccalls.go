@@ -45,6 +45,10 @@ type asyncCall struct {
 	Stream string `json:"Stream"`
 	// LastResponse is set only for dead letters, on the routes for operators.
 	LastResponse string `json:"LastResponse"`
+	// OrderingKey and BlockedBy, the ID of the call that holds the key, are set only on the routes for operators.
+	WaitsForOrderingKey bool   `json:"WaitsForOrderingKey"`
+	OrderingKey         string `json:"OrderingKey"`
+	BlockedBy           string `json:"BlockedBy"`
 }
 
 func (c *asyncCall) tableRow() []string {
@@ -54,6 +58,9 @@ func (c *asyncCall) tableRow() []string {
 	}
 	if c.LastError != nil {
 		lastOutcome = *c.LastError
+	}
+	if c.WaitsForOrderingKey {
+		lastOutcome = "waits for its ordering key"
 	}
 	attempts := strconv.Itoa(c.Attempts)
 	if c.FinishedAt == nil { // a finished call has no attempts left, whatever its limit was
@@ -111,6 +118,10 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 	if hasResponses {
 		rows[0] = append(slices.Clone(rows[0]), "RESPONSE")
 	}
+	hasKeys := slices.ContainsFunc(calls, func(call asyncCall) bool { return call.OrderingKey != "" })
+	if hasKeys {
+		rows[0] = append(slices.Clone(rows[0]), "ORDERING KEY")
+	}
 	for i := range calls {
 		row := calls[i].tableRow()[:len(header)]
 		if hasStreams {
@@ -118,6 +129,9 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 		}
 		if hasResponses {
 			row = append(row, summarizeResponse(calls[i].LastResponse))
+		}
+		if hasKeys {
+			row = append(row, calls[i].OrderingKey)
 		}
 		rows = append(rows, row)
 	}
@@ -274,8 +288,12 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 		return err
 	}
 	var call asyncCall
-	if json.Unmarshal(resp, &call) == nil && call.State == "Dead" {
+	if json.Unmarshal(resp, &call) == nil && (call.State == "Dead" || call.WaitsForOrderingKey) {
 		_ = e.DoJSON(ctx, http.MethodGet, "/async-calls/"+id+"/details", nil, &call) // fails unless the user is an operator
+	}
+	if call.BlockedBy != "" {
+		fmt.Fprintf(c.OutOrStdout(), "\nCall %s holds the ordering key %q.\n",
+			printable.Escape(call.BlockedBy), call.OrderingKey)
 	}
 	if call.LastResponse != "" {
 		fmt.Fprintf(c.OutOrStdout(), "\nLast response:\n%s\n", strings.TrimSpace(printable.String(call.LastResponse)))

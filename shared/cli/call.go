@@ -17,6 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // requestOptions holds the curl-style flags -X, -d and -H, which describe the request to send.
@@ -91,10 +92,17 @@ With --async, queue the call and print its ID, which "slimfaas calls ID" accepts
 	options := addRequestFlags(c)
 	includeHeader := c.Flags().BoolP("include", "i", false, "include the response status and headers in the output")
 	async := c.Flags().Bool("async", false, "queue the call and print its ID")
+	orderingKey := c.Flags().String("ordering-key", "", "with --async, run after the earlier calls with this `key`")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		method, header, body, err := options.build()
 		if err != nil {
 			return err
+		}
+		if c.Flags().Changed("ordering-key") {
+			if !*async {
+				return program.UsageErrorf("--ordering-key requires --async")
+			}
+			header.Set(wire.HeaderOrderingKey, *orderingKey)
 		}
 		routePrefix := "/function/"
 		if *async {
@@ -126,6 +134,9 @@ With --async, queue the call and print its ID, which "slimfaas calls ID" accepts
 			}
 			if resp.StatusCode >= http.StatusBadRequest {
 				return errors.New("the function responded with " + resp.Status)
+			}
+			if *orderingKey != "" && resp.Header.Get(wire.HeaderOrderingKey) == "" {
+				return errors.New("the call is queued without its ordering key, because the edge runs an older release")
 			}
 			return nil
 		})

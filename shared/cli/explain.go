@@ -26,6 +26,10 @@ type explanation struct {
 	PortExplanation string `json:"Port"`
 	LeadingScaler   string `json:"Leader"`
 
+	// RateLimit and OrderingKeys describe what holds back async calls, if anything does.
+	RateLimit    string   `json:"RateLimit"`
+	OrderingKeys []string `json:"OrderingKeys"`
+
 	// Ports are the function's own ports on the edges.
 	Ports []explainedPort `json:"Ports"`
 

@@ -183,6 +183,8 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	))
 	rows.add("Held open by", result.describeHolders())
 	rows.add("Async calls", result.AsyncThrottleReason)
+	rows.add("Rate limit", result.RateLimit)
+	rows.add("Ordering keys", result.OrderingKeys...)
 	rows.add("Next attempt", result.describeNextAttempt())
 	if activity.LastActiveAgoMs != nil {
 		rows.add("Last active", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
@@ -205,6 +207,8 @@ func (result *explanation) describeNextAttempt() string {
 		return "in " + formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond)
 	case result.Replicas.Ready == 0:
 		return "due, but no replica is ready"
+	case result.RateLimit != "":
+		return "as soon as the rate limit and the concurrency limits allow"
 	case activity.RunningAsync+activity.AwaitingCallback > 0:
 		return "due, behind " + pluralize(activity.RunningAsync+activity.AwaitingCallback, "call") +
 			" in progress (concurrency is limited, and calls lost in a crash are retried one at a time)"

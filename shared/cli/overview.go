@@ -64,6 +64,7 @@ type listedFunction struct {
 	} `json:"Address"`
 	SleepsAtUnixMs int64  `json:"SleepsAt"`
 	DeadLetters    uint64 `json:"DeadLetters"`
+	BlockedCalls   uint64 `json:"Blocked"` // async calls that wait for their ordering keys
 	Warning        string `json:"Warning"` // the first warning about its annotations
 
 	Ports       []portview.Port `json:"Ports"`
@@ -167,6 +168,9 @@ func (o *overview) functionRows() [][]string {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
+		if f.BlockedCalls > 0 && f.Trouble == "" {
+			reason = pluralize(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
+		}
 		reason = prefixWithProblem(reason, f.Name, f.TroubleText, f.Warning)
 		if f.needsExplanation() {
 			reason = truncate(reason, maxProblemWidth)

@@ -220,6 +220,7 @@ sections:
           - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: "The statuses that are retried. An attempt without a response is always retried. For an async call, 503 means that the function is [busy](../guides/async-calls.md#busy-functions) and uses up no attempt at first, unless the annotation contains `TimeoutRetries` or lists 503 in this field."}
           - {name: "Default{Async,Publish}.HttpStatusSuccess", type: array of statuses, description: "Statuses that count as success in addition to 2xx and 304, such as `[302, 303]`."}
           - {name: DefaultAsync.WaitForCallback, type: boolean, default: "true", description: "If the function responds with 202, waits for it to report the result in a callback. With `false`, 202 completes the call."}
+          - {name: DefaultAsync.RateLimit, type: string, description: "The most attempts per period, such as `5/1s` or `100/1m`, evenly spaced. Retries and stream messages count. While the value is invalid, calls wait."}
           - {name: DefaultAsync.DeadLetterQueue, type: object, description: "Accepted but ignored. Dead letters are always kept, within the limits of the queue's [settings](../configuration.md#queue)."}
       - name: SlimFaas/NumberParallelRequest
         type: integer

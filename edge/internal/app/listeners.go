@@ -169,7 +169,8 @@ func (a *App) buildServers() {
 		BusRequest: a.requestOnBus, SubmitOp: a.submitOp, FetchQueueMembers: a.queueClient.Cluster,
 		FetchCoordinationState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
 		MaxReplicas: options.Async.MaxManualReplicas, CollectClients: a.collectClients, Log: a.log,
-		ListStreams: a.queueClient.ListStreams, PublicListener: a.publicListener(),
+		FetchQueueStats: a.queueClient.DemandWithHealth,
+		ListStreams:     a.queueClient.ListStreams, PublicListener: a.publicListener(),
 		CallReader: operatorapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)

@@ -97,7 +97,7 @@ func (a Enqueuer) Enqueue(
 		hash := message.Fingerprint(request)
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
-	return a.submitAcceptOp(ctx, id, accept)
+	return a.submitAcceptOp(ctx, id, accept, opts.OrderingKey)
 }
 
 func newAcceptOp(id callid.ID, function string, payload []byte, opts message.CallOptions) *wire.Accept {
@@ -111,7 +111,9 @@ func newAcceptOp(id callid.ID, function string, payload []byte, opts message.Cal
 }
 
 // submitAcceptOp submits accept to the queue, and converts the outcome to a receipt or a *EnqueueError.
-func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire.Accept) (message.Receipt, error) {
+func (a Enqueuer) submitAcceptOp(
+	ctx context.Context, id callid.ID, accept *wire.Accept, orderingKey uint64,
+) (message.Receipt, error) {
 	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
 		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
@@ -130,7 +132,7 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 		defer cancel()
 		ctx = timeoutCtx
 	}
-	result, err := a.Submit(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
+	result, err := a.Submit(ctx, wire.NewAcceptOp(accept, orderingKey))
 	if session := accept.GetRunSession(); session != 0 {
 		attempt := result.GetRun() // the first attempt, if the queue assigned it to this edge
 		if attempt != nil {
@@ -147,6 +149,8 @@ func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire
 	case err != nil:
 		// The call may have been committed, so it must not be reported as failed.
 		return refuse(wire.Code_CODE_UNKNOWN, true, err)
+	case result.GetDetail() == wire.DetailUnknownOp:
+		return refuse(wire.Code_CODE_UNAVAILABLE, false, queueclient.ErrLeaderTooOld)
 	}
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_OK:

@@ -103,7 +103,7 @@ func (u *Uploader) Enqueue(
 		hash := message.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
-	receipt, err := Enqueuer{Submit: u.Submit}.submitAcceptOp(ctx, id, accept)
+	receipt, err := Enqueuer{Submit: u.Submit}.submitAcceptOp(ctx, id, accept, opts.OrderingKey)
 	var refused *EnqueueError
 	if errors.As(err, &refused) && !refused.outcomeUnknown {
 		up.abortUpload(ctx)

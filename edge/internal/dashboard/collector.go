@@ -71,6 +71,8 @@ type backlog struct {
 	running, awaitingCallback uint64    // awaitingCallback: the function responded with 202 and will report later
 	oldestDueAt               time.Time // when the oldest deliverable call began to wait; zero if there is none
 	stall                     health.Stall
+	blocked                   uint64 // the part of queued that waits for ordering keys
+	blockedKeys               []*wire.BlockedKey
 }
 
 // Collect takes a snapshot. It must be called from only one goroutine.
@@ -112,6 +114,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		row.ErrorsPerSecond = roundToTenths(totalLoad.errorsPerSecond)
 		asyncCalls := backlogs[row.Name]
 		row.QueuedCalls = asyncCalls.queued
+		row.BlockedCalls = asyncCalls.blocked
 		row.DeadLetters = asyncCalls.deadLetters
 		row.OldestDueAtUnixMs = unixMilliOrZero(asyncCalls.oldestDueAt)
 		switch {
@@ -181,6 +184,8 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 	for _, stats := range queueStats.GetFunctions() {
 		asyncCalls := backlog{queued: stats.GetQueued() + stats.GetWaiting(), deadLetters: stats.GetDead()}
 		asyncCalls.running, asyncCalls.awaitingCallback = stats.GetRunning(), stats.GetAwaiting()
+		asyncCalls.blocked = stats.GetBlocked()
+		asyncCalls.blockedKeys = stats.GetBlockedKeys()
 		if ms := stats.GetOldestMs(); ms > 0 {
 			asyncCalls.oldestDueAt = now.Add(-time.Duration(ms) * time.Millisecond)
 			if previousDueAt := previousBacklogs[stats.GetFunction()].oldestDueAt; asyncCalls.oldestDueAt.Sub(

@@ -71,6 +71,7 @@ func functionHealthInput(
 	}
 	if backlogIsCurrent && f.PausedBy() == "" {
 		input.Stall = asyncCalls.stall
+		input.BlockedKeys = asyncCalls.blockedKeys
 	}
 	switch {
 	case !history.StartingSince.IsZero() && len(f.UsableReplicas()) > 0:

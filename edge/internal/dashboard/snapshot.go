@@ -63,6 +63,8 @@ type FunctionRow struct {
 	ErrorsPerSecond float64 `json:"Errors,omitempty"`
 	// QueuedCalls counts the async calls that wait for their first attempt or for a retry.
 	QueuedCalls uint64 `json:"Queued,omitempty"`
+	// BlockedCalls is the part of QueuedCalls that waits for ordering keys.
+	BlockedCalls uint64 `json:"Blocked,omitempty"`
 	// OldestDueAtUnixMs is when the oldest deliverable async call began to wait, in Unix milliseconds, or 0 if
 	// there is none.
 	OldestDueAtUnixMs int64 `json:"WaitsSince,omitempty"`

@@ -4,6 +4,7 @@ import "time"
 
 // FunctionSummary holds the facts about a function that `slimfaas ls` shows in addition to its status.
 type FunctionSummary struct {
+	BlockedCalls uint64 `json:"Blocked,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, or 0 if that is unknown.
 	SleepsAtUnixMs int64  `json:"SleepsAt,omitempty"`
 	DeadLetters    uint64 `json:"DeadLetters,omitempty"`
@@ -20,6 +21,7 @@ func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]Func
 	for i := range rows {
 		row := &rows[i]
 		summary := FunctionSummary{DeadLetters: row.DeadLetters, Connections: row.Connections, Warning: row.Warning}
+		summary.BlockedCalls = row.BlockedCalls
 		if summary != (FunctionSummary{}) {
 			summaries[row.Name] = summary
 		}

@@ -97,7 +97,7 @@ var checks = []struct {
 	{"queue", []Kind{FunctionTableNotSynced, NoQueueLeader, NodeDown}, checkQueue},
 	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
 	{"functions", []Kind{Crashing, HelperCrashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
-	{"async calls", []Kind{StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkAsyncCalls},
+	{"async calls", []Kind{KeyBlocked, StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkAsyncCalls},
 	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
 	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},
 	{"disk", []Kind{StoreFull}, checkDisks},

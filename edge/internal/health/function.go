@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
@@ -51,13 +53,15 @@ type Function struct {
 	AwaitingCallback  uint64    // async calls whose result the function has yet to report
 	DeadLetters       uint64    // async calls that failed permanently and are still stored
 
-	Stall Stall
+	Stall       Stall
+	BlockedKeys []*wire.BlockedKey
 }
 
 // functionChecks are the checks that run for every function. Each returns an issue, and whether the function
 // has that issue now.
 var functionChecks = []func(*Function, time.Time) (Issue, bool){
 	checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters,
+	checkBlockedKey,
 }
 
 // logsHint returns a remedy that points the operator to the function's logs.

@@ -35,6 +35,7 @@ const (
 	StreamRefused          Kind = "stream-refused"
 	StreamExpired          Kind = "stream-expired"
 	StreamFull             Kind = "stream-full"
+	KeyBlocked             Kind = "key-blocked"
 )
 
 // KindsBySeverity lists all kinds, most severe first. If one kind of issue can cause another, it is listed
@@ -42,7 +43,7 @@ const (
 var KindsBySeverity = []Kind{
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
 	HelperCrashing,
-	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, StreamFull, StreamRefused, StreamExpired, DeadLetters,
+	CallsStuck, KeyBlocked, NodeDown, ClockSkew, ScheduleFailing, StreamFull, StreamRefused, StreamExpired, DeadLetters,
 	StoreFull, NamespaceNotWatched,
 }
 

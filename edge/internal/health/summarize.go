@@ -37,6 +37,7 @@ var mergedTextFormats = map[Kind]string{
 	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
 	SlowStart:          "%d functions are not ready.",
 	CallsStuck:         "Calls to %d functions are stuck.",
+	KeyBlocked:         "%d functions have blocked ordering keys.",
 	ScheduleFailing:    "Schedules of %d jobs are failing.",
 	StreamRefused:      "Stream subscriptions of %d functions were refused.",
 	StreamFull:         "Publishers get 429, because %d functions lag behind their streams.",

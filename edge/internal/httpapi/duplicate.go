@@ -10,10 +10,14 @@ const (
 
 // MarkDuplicate says in the response that the request was a duplicate, for which nothing was stored.
 func MarkDuplicate(w http.ResponseWriter) {
+	w.Header()[HeaderDuplicate] = []string{"true"}
+	exposeHeaders(w.Header(), HeaderDuplicate+", "+HeaderCallState)
+}
+
+// exposeHeaders lets a cross-origin script read more headers, if it may read the response.
+func exposeHeaders(header http.Header, names string) {
 	const expose = "Access-Control-Expose-Headers"
-	header := w.Header()
-	header[HeaderDuplicate] = []string{"true"}
 	if exposed := header.Get(expose); exposed != "" {
-		header.Set(expose, exposed+", "+HeaderDuplicate+", "+HeaderCallState)
+		header.Set(expose, exposed+", "+names)
 	}
 }

@@ -39,6 +39,8 @@ type CallOptions struct {
 	Workload string
 	// Attributes are the result of EncodeAttributes.
 	Attributes string
+	// OrderingKey is the result of access.Principal.OrderingKey, or 0.
+	OrderingKey uint64
 }
 
 // CallerID is an opaque identifier that is the same for all requests of one caller.
@@ -89,7 +91,7 @@ func parseDuration(text string) (time.Duration, bool) {
 }
 
 // Fingerprint returns a hash that tells a retry from a different request with the same idempotency key. It
-// covers the method, path, query, Content-Type, Content-Encoding and body. Other headers, such as dates,
+// covers the method, path, query, Content-Type, Content-Encoding, ordering key and body. Other headers, such as dates,
 // traces and tokens, may change between retries and are ignored.
 func Fingerprint(r *wire.StoredRequest) [wire.RequestHashSize]byte {
 	h, write := hashRequestMetadata(r)
@@ -125,6 +127,9 @@ func hashRequestMetadata(r *wire.StoredRequest) (h hash.Hash, write func([]byte)
 			}
 		}
 		write(nil)
+	}
+	if key := r.OrderingKey(); key != "" {
+		write([]byte(key))
 	}
 	return h, write
 }

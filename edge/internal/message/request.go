@@ -216,7 +216,8 @@ func (o *outboundRequest) buildRequestHeader(
 				name == edgePortHeaderName || extraHeaders[name] != nil {
 				continue
 			}
-			if h.GetName() == wire.HeaderStreamName || h.GetName() == wire.HeaderStreamMessageID {
+			switch h.GetName() {
+			case wire.HeaderStreamName, wire.HeaderStreamMessageID, wire.HeaderOrderingKey:
 				name = h.GetName() // some clients compare the letter case
 			}
 			for _, value := range h.GetValues() {

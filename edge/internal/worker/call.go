@@ -93,7 +93,7 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	r, internalHeader := protocol.NewRequest(h.Method, h.Target), http.Header{}
 	if h.YieldFields != nil {
 		h.YieldFields(func(name, value string) {
-			if header.IsReserved(name) && name != header.HopsField {
+			if header.IsReserved(name) && name != header.HopsField && !strings.EqualFold(name, wire.HeaderOrderingKey) {
 				internalHeader.Set(name, value)
 			} else if name != "Expect" && !header.IsHopByHop(name) {
 				r.Headers[name] = append(r.Headers[name], value)

@@ -145,7 +145,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			Deliveries: input.OpenCalls.AsyncAndEventCalls, Connections: input.OpenCalls.Connections,
 			Queued: input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
 			AwaitingCallback:   input.AsyncCalls.AwaitingCallback,
-			Delayed:            input.AsyncCalls.Delayed,
+			Delayed:            input.AsyncCalls.Delayed - input.AsyncCalls.HeldBack,
 			IdleTimeoutSeconds: int(f.Spec.IdleTimeout(now) / time.Second),
 			ReplicasMin:        f.Spec.ReplicasMin, ReplicasAtStart: f.Spec.ReplicasAtStart,
 			DependsOn: concatNonNil(f.Spec.DependsOn), LiveEdges: concatNonNil(t.liveEdgeNames()),

@@ -242,7 +242,8 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 		Counts:           f.AutoscalerInputs.Counts,
 		IncompleteReason: f.AutoscalerInputs.IncompleteReason,
 		MaxAsyncCalls:    f.Spec.NumberParallelRequest, MaxAsyncCallsPerReplica: f.asyncCallsPerReplica(),
-		Triggers: f.AutoscalerInputs.Triggers,
+		RateLimit: f.Spec.Configuration.DefaultAsync.RateLimit,
+		Triggers:  f.AutoscalerInputs.Triggers,
 	}
 	autoscaled := f.AutoscalerInputs.History.Decide(in)
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)

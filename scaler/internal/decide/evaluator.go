@@ -145,6 +145,9 @@ func (ev *Evaluator) workCause(f *Function) string {
 	case f.AsyncCalls.AwaitingCallback > 0:
 		return "async calls are waiting for their callback"
 	case f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() && !ev.now.Before(f.AsyncCalls.NextAttemptAt):
+		if f.Spec.Configuration.DefaultAsync.RateLimit != "" {
+			return "async calls are queued"
+		}
 		return "a delayed async call or a retry is due"
 	case !f.LastWakeRequestAt.IsZero() && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL)):
 		return "a wake was requested"

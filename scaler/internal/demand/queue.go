@@ -14,6 +14,7 @@ import (
 type AsyncCalls struct {
 	Queued, Running, AwaitingCallback, Delayed uint64
 	Abandoned                                  uint64    // the calls AwaitingCallback whose process has ended
+	HeldBack                                   uint64    // the Delayed calls that wait for an ordering key or the rate
 	NextAttemptAt                              time.Time // when the first Delayed call is due; zero if none
 	OldestDueAt                                time.Time // when the oldest Queued call became due; zero if none or unknown
 	ConcurrencyLimit                           int       // reduced limit of a busy function; 0 if not reduced
@@ -175,6 +176,7 @@ func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
 	calls := AsyncCalls{
 		Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting(),
 		Abandoned: min(f.GetAbandoned(), f.GetAwaiting()),
+		HeldBack:  min(f.GetBlocked()+f.GetRateLimited(), f.GetWaiting()),
 	}
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))

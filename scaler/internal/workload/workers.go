@@ -133,6 +133,10 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 	if err != nil {
 		spec.DefaultVisibility, fn.ConfigErrors = function.Private, []string{err.Error()}
 	}
+	if _, isValid := spec.Configuration.DefaultAsync.RateLimit.Interval(); !isValid {
+		fn.ConfigErrors = append(fn.ConfigErrors, "the workers' configuration has an invalid DefaultAsync.RateLimit, so "+
+			`async calls wait: expected attempts per period, such as "100/1m"`)
+	}
 	slices.SortFunc(workers, func(a, b *wire.Worker) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	// The function's message size limit is the smallest among its workers.
 	maxMessageBytes := record.GetMaxMessage()

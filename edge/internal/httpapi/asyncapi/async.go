@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -90,6 +91,11 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 		httpapi.WriteBadRequest(w, err.Error())
 		return
 	}
+	orderingKey, ok := a.api.ReadOrderingKey(w, r, info)
+	if !ok {
+		return
+	}
+	options.OrderingKey = orderingKey
 	options.CallerKind = info.Caller.Kind()
 	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
@@ -131,12 +137,14 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 			r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
 	}
 	stored.Project = info.Function.Record().GetProject()
+	message.KeepOrderingKey(stored, r.Header)
 	return message.WithEdgePort(stored, info.Port)
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
 func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call message.Receipt) {
 	w.Header()[message.HeaderCallID] = []string{call.ID}
+	httpapi.ConfirmOrderingKey(w, r)
 	if call.IsDuplicate {
 		httpapi.MarkDuplicate(w)
 		w.Header()[httpapi.HeaderCallState] = []string{a.readState(r.Context(), call.ID)}
@@ -212,6 +220,8 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 				message.HeaderIdempotencyKey + ", and it will be enqueued only once."
 		}
 		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
+	case errors.Is(err, queueclient.ErrLeaderTooOld):
+		detail = "The call was not enqueued: " + httpapi.ReasonNoOrderingKeys
 	case code == wire.Code_CODE_FULL:
 		detail = queueFullDetail(enqueueErr, hasIdempotencyKey)
 	case code == wire.Code_CODE_TOO_LARGE:
@@ -223,8 +233,8 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "Idempotency key reused",
 			Status: http.StatusUnprocessableEntity, Extra: map[string]any{"outcome": outcome},
 			Detail: "The call was not enqueued: in the last 24 hours, this function received a different request (method, " +
-				"path, query, content type or body) with the same " + message.HeaderIdempotencyKey + ". Use a new key for each " +
-				"new request.",
+				"path, query, content type, ordering key or body) with the same " + message.HeaderIdempotencyKey +
+				". Use a new key for each new request.",
 		})
 		return
 	case code == wire.Code_CODE_STALE:

@@ -75,6 +75,7 @@ type eventResult struct {
 }
 
 func (e Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	httpapi.WarnAboutOrderingKey(w, r)
 	reservation, err := e.Budget.Reserve(info.QuotaKey())
 	if err != nil {
 		httpapi.RefuseBody(w, r, err, info.BodyLimit)

@@ -106,6 +106,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 	if !ok {
 		return
 	}
+	httpapi.WarnAboutOrderingKey(w, r)
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.ResultTTL != 0 {
 		httpapi.WriteBadRequest(w,

@@ -33,6 +33,8 @@ type effectiveSettings struct {
 	RetryDelaysSeconds  []int `json:"RetryDelaysSeconds,omitempty"`
 	RetryStatuses       []int `json:"RetryStatuses,omitempty"`
 
+	RateLimit string `json:"RateLimit,omitempty"` // of async attempts
+
 	// The limits on concurrent calls, in total and per replica. Sync calls have no limit by default.
 	AsyncConcurrency           int `json:"AsyncConcurrency"`
 	AsyncConcurrencyPerReplica int `json:"AsyncConcurrencyPerReplica"`
@@ -62,6 +64,7 @@ func settingsOf(spec *function.Specification, now time.Time) effectiveSettings {
 		AsyncTimeoutSeconds:        async.HttpTimeout,
 		RetryDelaysSeconds:         async.TimeoutRetries,
 		RetryStatuses:              async.HttpStatusRetries,
+		RateLimit:                  string(async.RateLimit),
 		AsyncConcurrency:           spec.NumberParallelRequest,
 		AsyncConcurrencyPerReplica: spec.NumberParallelRequestPerPod,
 		SyncConcurrency:            spec.NumberParallelRequestSync,

@@ -55,6 +55,8 @@ type Routes struct {
 	CollectAttempts func(context.Context, *wire.AttemptsAsk) ([]*wire.Attempt, error)
 	// CollectClients asks all edges who last woke the functions in a wake loop, and who holds connections to one function.
 	CollectClients func(ctx context.Context, function string) (wakers, holders []*wire.Client)
+	// FetchQueueStats returns the async calls of each function, with the blocked ordering keys.
+	FetchQueueStats func(context.Context) (*wire.DemandReport, error)
 	// ListStreams returns all streams with their subscriptions.
 	ListStreams func(context.Context) ([]streams.Stream, error)
 	// PublicListener is the address of the public listener, without a host name.
@@ -101,6 +103,7 @@ func (o Routes) serveExplain(w http.ResponseWriter, r *http.Request, name string
 	switch {
 	case err == nil && response.GetFound():
 		explanation := o.addStreamWarnings(r.Context(), name, response.GetJson())
+		explanation = o.addHeldBackCalls(r.Context(), name, explanation)
 		writeRawJSON(w, o.addClients(r.Context(), name, explanation))
 	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":

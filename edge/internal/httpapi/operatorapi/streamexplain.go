@@ -38,14 +38,24 @@ func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation 
 
 // mayHaveFullWindow reports whether the function has more unfinished calls than the window of a stream holds.
 func mayHaveFullWindow(explanation []byte) bool {
+	calls := asyncCallsOf(explanation)
+	return calls.Running+calls.Awaiting+calls.Waiting > streams.WindowSize
+}
+
+// asyncCallCounts is the part of the scaler's explanation that counts async calls.
+type asyncCallCounts struct {
+	Queued   uint64 `json:"Queued"`
+	Running  uint64 `json:"Running"`
+	Awaiting uint64 `json:"Awaiting"`
+	Waiting  uint64 `json:"Waiting"`
+}
+
+func asyncCallsOf(explanation []byte) asyncCallCounts {
 	var e struct {
-		Facts struct {
-			Running  uint64 `json:"Running"`
-			Awaiting uint64 `json:"Awaiting"`
-			Waiting  uint64 `json:"Waiting"`
-		} `json:"Facts"`
+		Facts asyncCallCounts `json:"Facts"`
 	}
-	return json.Unmarshal(explanation, &e) == nil && e.Facts.Running+e.Facts.Awaiting+e.Facts.Waiting > streams.WindowSize
+	_ = json.Unmarshal(explanation, &e) // an unreadable explanation counts no calls
+	return e.Facts
 }
 
 // describeFullWindows returns a line for each stream whose next messages cannot start for the named function.

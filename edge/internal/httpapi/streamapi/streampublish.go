@@ -33,6 +33,9 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 		streams.WriteProblem(w, streams.InvalidName())
 		return
 	}
+	if _, ok := s.api.ReadOrderingKey(w, r, info); !ok { // before the body is read
+		return
+	}
 	s.awaitPublisher(r, info)
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
@@ -158,6 +161,11 @@ func (s *Routes) publish(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, m *wire.PublishMessage, body []byte,
 	bodyHash hash.Hash,
 ) (isRefused bool) {
+	orderingKey, ok := s.api.ReadOrderingKey(w, r, info)
+	if !ok {
+		return true
+	}
+	m.OrderingKey = orderingKey
 	stored := s.newStoredMessage(r, info, m.GetCaller(), body)
 	payload, err := proto.Marshal(stored)
 	if err != nil {
@@ -179,10 +187,14 @@ func (s *Routes) publish(
 	defer cancel()
 	result, err := s.Publish(ctx, m)
 	switch {
+	case orderingKey != 0 && errors.Is(err, queueclient.ErrLeaderTooOld):
+		streams.WriteProblem(w, streams.Unavailable(httpapi.ReasonNoOrderingKeys))
+		return true
 	case err != nil:
 		s.writeQueueError(w, r, err, publishRetryAdvice)
 		return !errors.Is(err, queueclient.ErrOutcomeUnknown)
 	case result.GetCode() == wire.Code_CODE_OK:
+		httpapi.ConfirmOrderingKey(w, r)
 		warnAboutCallOptions(w, r.Header)
 		if key != "" || keyErr != nil {
 			reportKey(w, result.GetDetail(), keyErr)
@@ -216,6 +228,7 @@ func (s *Routes) newStoredMessage(
 	r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
 ) *wire.StoredRequest {
 	stored := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	message.KeepOrderingKey(stored, r.Header)
 	stored.Publisher = access.PublisherOf(caller)
 	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true") {
 		credentials := message.TakeCredentials(stored)

@@ -208,6 +208,10 @@ parameters:
     name: SlimFaas-Keep-Result
     in: header
     text: Stores the function's response (up to 1 MiB) for this long, as in `1h`. The maximum is 168h.
+  orderingKey:
+    name: SlimFaas-Ordering-Key
+    in: header
+    text: Requests with the same key (up to 200 bytes) are delivered one at a time, in the order of their acceptance.
   callIdempotencyKey:
     name: Idempotency-Key
     in: header
@@ -246,5 +250,6 @@ headers:
   SlimFaas-Duplicate: "`true` if the request repeated an `Idempotency-Key`, so that nothing new was stored."
   SlimFaas-Element-Id: The ID of the async call or job run.
   SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, which older releases ignore."
+  SlimFaas-Ordering-Key: Repeats the request's ordering key, to confirm that it applies.
   Warning: Names a part of the request that was ignored, such as an unknown JSON field.
   WWW-Authenticate: '`Bearer realm="slimfaas"`, which asks for an API key.'

@@ -16,7 +16,7 @@ sections:
       202:
         text: With `Preference-Applied`, the request was stored as an async call. Otherwise, the function's response.
         media: ["*/*"]
-        headers: [Preference-Applied, SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State]
+        headers: [Preference-Applied, SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State, SlimFaas-Ordering-Key]
       default: {text: "The function's response, with whatever status it chose.", media: ["*/*"]}
     problems: [body-too-large, caller-limit, bad-gateway, no-replica, full 503, paused, asleep, broken-function,
       unreachable, timeout, loop]
@@ -51,7 +51,7 @@ sections:
       Stores the request and delivers it to the function later, waking the function if necessary. Delivery is at
       least once, so the function may receive a call twice. Each attempt has the headers `SlimFaas-Element-Id`,
       `SlimFaas-Try-Number` and `SlimFaas-Last-Try`. Every method except CONNECT and TRACE is accepted.
-    parameters: [keepResult, delay, maxAge, callIdempotencyKey]
+    parameters: [keepResult, delay, maxAge, callIdempotencyKey, orderingKey]
     body:
       text: The body that the function receives, up to 64 MiB by default (`EDGE_MAX_ASYNC_BODY`).
       media: ["*/*"]
@@ -59,7 +59,7 @@ sections:
     responses:
       202:
         text: The call is stored on a majority of the queue nodes.
-        headers: [SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State]
+        headers: [SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State, SlimFaas-Ordering-Key]
     problems: [bad-request, body-too-large, too-large, idempotency-key-reused, full, caller-limit, unavailable,
       outcome-unknown]
     example: |

@@ -55,10 +55,13 @@ sections:
     text: >-
       Stores the request as a message. Each subscriber receives a `POST` with this path, query, headers and body. A
       stream that does not exist is created with the visibility of `EDGE_DATA_VISIBILITY`.
-    parameters: [forwardCredentials, messageIdempotencyKey]
+    parameters: [forwardCredentials, messageIdempotencyKey, orderingKey]
     body: &message {text: "The message, up to 14 MiB.", media: ["*/*"], optional: true}
     responses: &published
-      202: {text: The message is on disk., json: PublishedMessage, headers: [Location, SlimFaas-Duplicate, Warning]}
+      202:
+        text: The message is on disk.
+        json: PublishedMessage
+        headers: [Location, SlimFaas-Duplicate, SlimFaas-Ordering-Key, Warning]
     problems: &publishProblems [bad-request, not-found, body-too-large, caller-limit, full, unavailable,
       outcome-unknown]
     example: |
@@ -68,7 +71,7 @@ sections:
     summary: Publish a message without a path
     text: Stores the request as a message, which subscribers receive as `POST /`.
     access: callers with a key, where keys are asked for
-    parameters: [forwardCredentials, messageIdempotencyKey]
+    parameters: [forwardCredentials, messageIdempotencyKey, orderingKey]
     body: *message
     responses: *published
     problems: *publishProblems

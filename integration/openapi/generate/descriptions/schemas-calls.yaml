@@ -45,6 +45,7 @@ schemas:
       LastError: Why the latest attempt failed, or null.
       Stream: The stream whose message the call delivers. Absent for any other call.
       MessageId: The ID of that message.
+      WaitsForOrderingKey: Whether another call with the same ordering key has to finish first.
   CallSummary:
     go: shared/callview.Line
     text: An async call in a list. Times are in RFC 3339 format.
@@ -53,6 +54,8 @@ schemas:
       Path: The request's path. Empty if the request is no longer stored.
       Size: The size of the request in bytes, including its headers.
       Replica: The replica that is processing the call, if any.
+      OrderingKey: The call's `SlimFaas-Ordering-Key`, while its request is stored.
+      BlockedBy: The ID of the call that holds the ordering key for which this call waits.
       LastResponse: For a dead letter, the first KiB of the response to its last attempt, as text. Absent without a body.
   CallDetails:
     go: edge/internal/httpapi/operatorapi.callDetails

@@ -91,6 +91,7 @@ schemas:
     text: Further facts about a function.
     fields:
       SleepsAt: &sleepsAt When the function will scale to zero if it gets no more calls, in Unix milliseconds.
+      Blocked: &blocked The number of async calls that wait for their ordering keys.
       DeadLetters: &deadLetters The number of async calls that failed permanently.
       Connections: &tcpConnections The number of open TCP connections, across all edges.
       Warning: &warning The first warning about the function's annotations.
@@ -163,9 +164,13 @@ schemas:
       AgoMs: The time since then, in milliseconds.
       Detail: What was ended and why, and the setting that would have prevented it.
   FunctionExplanation:
-    go: struct { Explanation; Holders []ConnectionHolder `json:"Holders,omitempty"` }
+    go: >-
+      struct { Explanation; Holders []ConnectionHolder `json:"Holders,omitempty"`;
+      RateLimit string `json:"RateLimit,omitempty"`; OrderingKeys []string `json:"OrderingKeys,omitempty"` }
     text: The scaler's explanation, and what the edges know about the function's clients.
     fields:
+      RateLimit: The rate limit of async calls and when their backlog will be done, in words.
+      OrderingKeys: Up to three ordering keys for which calls wait, each with the call that holds it, in words.
       Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
   ConnectionHolder:
     go: edge/internal/httpapi/operatorapi.connectionHolder
@@ -298,6 +303,7 @@ schemas:
       SyncTimeoutSeconds: The timeout of a sync call, in seconds.
       AsyncTimeoutSeconds: The timeout of one attempt of an async call, in seconds.
       RetryDelaysSeconds: The delay before each retry of an async call, in seconds.
+      RateLimit: The most async attempts per period, such as `100/1m`.
       RetryStatuses: The HTTP statuses after which an async call is retried.
       AsyncConcurrency: *asyncLimit
       AsyncConcurrencyPerReplica: *asyncReplicaLimit
@@ -550,5 +556,6 @@ schemas:
       Calls: Finished calls per second.
       Errors: Failed calls per second.
       Queued: The number of async calls that are waiting for their first attempt or a retry.
+      Blocked: *blocked
       WaitsSince: When the oldest async call that is due began to wait, in Unix milliseconds.
       Dead: *deadLetters

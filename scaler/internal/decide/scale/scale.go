@@ -59,7 +59,9 @@ type Input struct {
 	// MaxAsyncCalls and MaxAsyncCallsPerReplica limit how many async calls run at once on the whole function
 	// and on one replica.
 	MaxAsyncCalls, MaxAsyncCallsPerReplica int
-	Counts                                 Counts
+	// RateLimit limits how often async calls start.
+	RateLimit function.RateLimit
+	Counts    Counts
 	// IncompleteReason is why Counts is incomplete, or empty.
 	IncompleteReason string
 	Triggers         []TriggerReading

@@ -192,6 +192,10 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s",
 			l.callsPerSecond, backlog, targetSeconds, callSeconds)
 	}
+	if interval, _ := in.RateLimit.Interval(); interval > 0 && neededConcurrency > callSeconds/interval.Seconds() {
+		neededConcurrency = callSeconds / interval.Seconds()
+		describe = func() string { return fmt.Sprintf("RateLimit %s × %.3g s", in.RateLimit, callSeconds) }
+	}
 	if limit := float64(in.MaxAsyncCalls); limit > 0 && neededConcurrency > limit {
 		neededConcurrency = limit
 		describeUnlimited := describe

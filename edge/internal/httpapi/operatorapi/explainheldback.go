@@ -1,0 +1,91 @@
+package operatorapi
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// addHeldBackCalls adds a function's rate limit and its blocked ordering keys to the scaler's explanation.
+func (o Routes) addHeldBackCalls(ctx context.Context, name string, explanation []byte) []byte {
+	f, ok := o.api.Functions.Get(name)
+	if !ok {
+		return explanation
+	}
+	limit := f.Spec().Configuration.DefaultAsync.RateLimit
+	if limit == "" && !hasAsyncCalls(explanation) {
+		return explanation
+	}
+	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
+	defer cancel()
+	report, _ := o.FetchQueueStats(ctx) // the explanation is useful without it
+	var demand *wire.FunctionDemand
+	for _, d := range report.GetFunctions() {
+		if d.GetFunction() == name {
+			demand = d
+		}
+	}
+	return editExplanation(explanation, func(fields map[string]json.RawMessage) {
+		if limit != "" {
+			fields["RateLimit"], _ = json.Marshal(describeRateLimit(limit, demand)) // strings always encode
+		}
+		if lines := describeBlockedKeys(demand, time.Now()); len(lines) > 0 {
+			fields["OrderingKeys"], _ = json.Marshal(lines)
+		}
+	})
+}
+
+func hasAsyncCalls(explanation []byte) bool {
+	calls := asyncCallsOf(explanation)
+	return calls.Queued+calls.Running+calls.Awaiting+calls.Waiting > 0
+}
+
+// describeRateLimit states a limit, and how long it makes the backlog take. d may be nil.
+func describeRateLimit(limit function.RateLimit, d *wire.FunctionDemand) string {
+	interval, isValid := limit.Interval()
+	backlog := d.GetQueued() + d.GetRateLimited() + d.GetBlocked()
+	switch {
+	case d.GetRateLimit() == "" && d.GetQueued()+d.GetRunning()+d.GetWaiting() > 0:
+		return string(limit) + ", but the queue does not apply it yet; if this lasts, upgrade the queue nodes"
+	case !isValid:
+		return "invalid, so async calls wait"
+	case backlog == 0:
+		return string(limit)
+	}
+	const maxShown = 100 * 365 * 24 * time.Hour // avoids an overflow
+	remaining := time.Duration(min(backlog-1, uint64(maxShown/interval))) * interval
+	if d.GetQueued() == 0 {
+		remaining += time.Duration(d.GetNextTryInMs()) * time.Millisecond
+	}
+	return fmt.Sprintf("%s; at this rate, the backlog of %d will be done in %s", limit, backlog,
+		typed.FormatDuration(max(remaining.Round(time.Second), time.Second)))
+}
+
+// describeBlockedKeys returns a line for each key that the queue has named, and one for the other blocked calls.
+func describeBlockedKeys(d *wire.FunctionDemand, now time.Time) (lines []string) {
+	remaining := d.GetBlocked()
+	for _, key := range d.GetBlockedKeys() {
+		holder := key.GetHolder()
+		line := fmt.Sprintf("%q: %d waiting behind %s", holder.GetOrderingKey(), key.GetBlocked(),
+			health.DescribeKeyHolder(holder))
+		if wait := time.UnixMilli(holder.GetNextTryUnixMs()).Sub(now).Round(time.Second); wait > 0 {
+			line += " and is due in " + typed.FormatDuration(wait)
+		}
+		if key.GetFillsWindow() {
+			line += fmt.Sprintf("; with %d blocked messages, the rest of the stream waits too", streams.MaxBlockedMessages)
+		}
+		lines = append(lines, line)
+		remaining -= min(remaining, key.GetBlocked())
+	}
+	if remaining > 0 && len(lines) > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more waiting", remaining))
+	}
+	return lines
+}
