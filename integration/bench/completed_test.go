@@ -57,8 +57,9 @@ type asyncSystem struct {
 	pids      [len(programRoles)][]int
 	statsURL  func(function string) string
 	// checkEmpty returns an error while the system has not recorded the completion of all calls.
-	checkEmpty func(function string) error
-	stack      *localStack // nil for JetStream
+	checkEmpty   func(function string) error
+	stack        *localStack // nil for JetStream
+	orderingKeys int         // the number of keys over which completeCalls spreads its calls; 0 for none
 }
 
 // completedSample is the result of sending a number of calls and waiting until the queue is empty.
@@ -236,23 +237,27 @@ func (s *asyncSystem) raftEntries(t *testing.T) float64 {
 	return s.stack.scrapeMetrics(t, s.stack.QueueLeader(0))["slimfaas_raft_log_entries_total"]
 }
 
-// numberedCallsScript makes wrk send as many calls as its argument says, and exit when all are accepted.
+// numberedCallsScript makes wrk send as many calls as its first argument says, and exit when all are accepted.
 // A body starts with the call's number in eight digits. To check the script, wrk builds one request that it does not
 // send, which gets number 0.
 const numberedCallsScript = `
 local total, built, accepted = 0, -1, 0
-local head, tail
+local heads, tail = {}
 function init(args)
   total = tonumber(args[1])
   local bytes = {}
   for i = 1, 1016 do bytes[i] = string.char(math.random(0, 255)) end
   tail = table.concat(bytes)
-  head = wrk.format("POST", nil, nil, string.rep("x", 1024)):sub(1, -1025)
+  local keys = tonumber(args[2])
+  for i = 1, math.max(keys, 1) do
+    if keys > 0 then wrk.headers["SlimFaas-Ordering-Key"] = "key-" .. i end
+    heads[i] = wrk.format("POST", nil, nil, string.rep("x", 1024)):sub(1, -1025)
+  end
 end
 function request()
   built = built + 1
   if built > total then return "" end
-  return head .. string.format("%08d", built) .. tail
+  return heads[built % #heads + 1] .. string.format("%08d", built) .. tail
 end
 function response(status, headers, body)
   if status ~= 202 then print(status, body); os.exit(1) end
@@ -276,7 +281,7 @@ func (s *asyncSystem) completeCalls(t *testing.T, function string, calls int) (r
 	startedAt := time.Now()
 	out, err := exec.CommandContext(t.Context(), "wrk", "-t1", fmt.Sprint("-c", completedCallers),
 		fmt.Sprint("-d", drainTimeout.Seconds()), "-s", script, "http://"+s.frontAddr+"/async-function/"+function+"/work",
-		"--", strconv.Itoa(calls)).CombinedOutput()
+		"--", strconv.Itoa(calls), strconv.Itoa(s.orderingKeys)).CombinedOutput()
 	if err != nil || !bytes.Contains(out, []byte("all accepted")) {
 		t.Fatalf("wrk did not get 202 for all %d calls: %v\n%s", calls, err, out)
 	}

@@ -1,5 +1,5 @@
 # Benchmarks. Included by the root Makefile.
-.PHONY: bench bench-queue bench-backlog bench-edge bench-scale
+.PHONY: bench bench-queue bench-backlog bench-edge bench-scale bench-ordering
 figures = grep --line-buffered -vE '^(=== | *--- |PASS|\?)'
 bench_test = cd integration && SLIMFAAS_BIN=$(root)/bin go test -tags bench -count=1 -v ./bench
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
@@ -9,6 +9,8 @@ bench: bench-queue bench-edge ## benchmark against other software on this machin
 bench-queue: build $(BASE_BIN) ## benchmark the queue against JetStream or BASE=REF; LENGTH=3s, ROUNDS=5
 	@$(bench_test) -timeout 20m -run '^TestBenchQueue' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
+bench-ordering: build ## benchmark async calls with ordering keys against those without; LENGTH=3s, ROUNDS=5
+	@$(bench_test) -timeout 20m -run '^TestBenchOrderingKeys$$' -args -rounds $(ROUNDS) -length $(LENGTH) | $(figures)
 bench-backlog: build $(BASE_BIN) ## benchmark a backlog of WAITING=1000000 calls, and fairness; BASE=REF compares only memory
 	@$(bench_test) -timeout 60m -run '^TestBench($(if $(BASE),Memory,Fairness|Backlog))' \
 	  -args -length $${LENGTH:-5s} $(if $(WAITING),-waiting $(WAITING)) $(AGAINST) | $(figures)

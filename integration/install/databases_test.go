@@ -4,12 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // databaseClientApp is a Node server that counts each request to /count, and each of its own shutdowns, in
@@ -30,37 +29,6 @@ require('node:http').createServer((req, res) => res.end(req.url === '/count' ? c
 func unusedPort(t *testing.T) int {
 	t.Helper()
 	return cluster.ReservePortRange(t, 1)
-}
-
-// newPostgres creates a database, and returns the shell command that serves it.
-func newPostgres(t *testing.T) string {
-	t.Helper()
-	initdb := "initdb"
-	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 { // Debian has it outside PATH
-		initdb = found[len(found)-1]
-	}
-	requirePrograms(t, initdb)
-	//nolint:usetesting // another user must reach the directory
-	dir, err := os.MkdirTemp("", "postgres-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	runAsPrefix := ""
-	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
-		const nobody = 65534
-		runAsPrefix = fmt.Sprintf("setpriv --reuid=%d --regid=%d --clear-groups ", nobody, nobody)
-		if err := os.Chown(dir, nobody, nobody); err != nil {
-			t.Fatal(err)
-		}
-	}
-	cmd := exec.CommandContext(t.Context(), "sh", "-c",
-		runAsPrefix+initdb+" --no-sync --locale=C -A trust -U postgres -D "+dir)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	return runAsPrefix + filepath.Join(filepath.Dir(initdb), "postgres") + " -D " + dir + " -k " + dir
 }
 
 func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
@@ -84,7 +52,7 @@ functions:
   cache:
     command: redis-server --bind 127.0.0.1 --port %[3]d
     annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1s}
-`, newPostgres(t), unusedPort(t), unusedPort(t))}))
+`, harness.NewPostgres(t), unusedPort(t), unusedPort(t))}))
 	allStopped := func() bool {
 		var status struct{ Workloads []struct{ Replicas []any } }
 		if err := json.Unmarshal([]byte(up.runCLI("local", "status", "--json")), &status); err != nil {

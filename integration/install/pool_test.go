@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // On SIGTERM, PostgreSQL waits for its clients. If the pool's idle connection were still open then, it would be killed.
@@ -33,7 +35,7 @@ func TestPostgreSQLStopsCleanlyDespiteIdlePool(t *testing.T) {
     health: {command: [pg_isready, -h, 127.0.0.1, -U, postgres, -p, "{port}"], timeoutSeconds: 30}
     shutdown: {timeoutSeconds: 20}
     annotations: {SlimFaas/Listen: %d/tcp, SlimFaas/StreamIdleTimeout: 3s, SlimFaas/TimeoutSecondBeforeSetReplicasMin: 2s}
-`, newPostgres(t), port)})
+`, harness.NewPostgres(t), port)})
 	commands := localCommands(t)
 	up := Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
 		cmd := commands(ctx, dir, argv...)

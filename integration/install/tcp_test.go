@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // These tests connect real clients, unchanged and without retries, to real servers that are asleep.
@@ -62,7 +64,7 @@ func TestPsqlWakesPostgreSQL(t *testing.T) {
 		idleSeconds, querySeconds, rows = 5, 60, 3_000_000
 	}
 	dir := writeApp(t, "postgres", nil)
-	up, port := upWithTCPServer(t, dir, newPostgres(t)+" -h 127.0.0.1 -p {port}",
+	up, port := upWithTCPServer(t, dir, harness.NewPostgres(t)+" -h 127.0.0.1 -p {port}",
 		`health: {command: [pg_isready, -h, 127.0.0.1, -U, postgres, -p, "{port}"], timeoutSeconds: 30},`, idleSeconds)
 	psql := func(sql string) string {
 		return runClient(t, up, dir, "psql", "-XqAt", "-h", "127.0.0.1", "-p", port, "-U", "postgres", "-c", sql)

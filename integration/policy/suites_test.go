@@ -51,6 +51,7 @@ var suites = []suite{
 	{"e2e-compose-full", "compose", `^integration/compose/allinone$`, "^TestUpBuildsFromSource$", "compose",
 		"e2e-compose-full: export SLIMFAAS_FULL"},
 	{"bench-queue", "", `^integration/bench$`, "^TestBenchQueue", "bench", "'^TestBenchQueue'"},
+	{"bench-ordering", "", `^integration/bench$`, "^TestBenchOrderingKeys$", "bench", "^TestBenchOrderingKeys$$"},
 	{"bench-edge", "", `^integration/bench$`, "^TestBenchEdge", "bench", "^TestBenchEdge)"},
 	{"bench-edge", "", `^edge/internal/proxy/eventloop$`, "^TestBench", "bench", "./edge/internal/proxy/eventloop"},
 	{"bench-backlog", "", `^integration/bench$`, "^TestBench(Memory|Fairness|Backlog)", "bench",
