@@ -365,19 +365,17 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
 
-	if problems := recorder.Get(t, "offline").SetupErrors; len(problems) != 1 ||
-		!strings.Contains(problems[0], "networks: [") {
-		t.Errorf("offline: %q", problems)
-	}
-	if problems := recorder.Get(t, "host").SetupErrors; len(problems) != 1 ||
-		!strings.Contains(problems[0], "remove network_mode:") {
-		t.Errorf("host: %q", problems)
+	for name, fix := range map[string]string{"offline": "networks: [", "host": "remove network_mode:"} {
+		w := recorder.Get(t, name)
+		if w.UnreachableReason == "" || len(w.DriverWarnings) != 1 || !strings.Contains(w.DriverWarnings[0], fix) {
+			t.Errorf("%s: %q, %q", name, w.UnreachableReason, w.DriverWarnings)
+		}
 	}
 	if problems := recorder.Get(t, "fleeting").SetupErrors; len(problems) != 1 || !strings.Contains(problems[0], "--rm") {
 		t.Errorf("fleeting: %q", problems)
 	}
-	if _, err := scaler.Wake(t.Context(), "offline", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
-		t.Errorf("waking an unreachable function: %v, want ErrRefused", err)
+	if _, err := scaler.Wake(t.Context(), "fleeting", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
+		t.Errorf("waking a misconfigured function: %v, want ErrRefused", err)
 	}
 	if warnings := recorder.Get(t, "many").DriverWarnings; len(warnings) != 1 ||
 		!strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {

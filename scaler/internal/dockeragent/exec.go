@@ -51,7 +51,8 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	defer d.mu.Unlock()
 	w := d.workloadByContainer[e.Actor.ID]
 	command, isStart := strings.CutPrefix(string(e.Action), string(events.ActionExecStart)+":")
-	session := d.execs[execID]
+	session, isKnown := d.execs[execID]
+	wasCounted := isKnown && !session.isHealthCheck
 	if isStart {
 		session = execSession{containerID: e.Actor.ID, startedAt: time.Now()}
 		session.isHealthCheck = w != nil && w.containers[e.Actor.ID].isHealthCheck(command)
@@ -59,17 +60,18 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	} else {
 		delete(d.execs, execID)
 	}
-	if w != nil && !session.isHealthCheck {
+	if w != nil && (wasCounted || !session.isHealthCheck) {
 		d.publishWorkload(w)
 	}
 }
 
+// isHealthCheck reports whether command is the container's health check, or the script of killCheckProcesses.
 func (info *containerInfo) isHealthCheck(command string) bool {
-	config := info.inspected.Config
-	if config.Healthcheck == nil || len(config.Healthcheck.Test) == 0 {
-		return false
+	if strings.Contains(command, checkMarkerEnv+"=") {
+		return true
 	}
-	return strings.TrimSpace(command) == strings.TrimSpace(strings.Join(healthCheckCommandOf(config).argv, " "))
+	argv := healthCheckCommandOf(info.inspected.Config).argv
+	return strings.TrimSpace(command) == strings.TrimSpace(strings.Join(argv, " "))
 }
 
 // syncExecs finds the commands that started or ended without an event, as during a restart of the agent. A health check

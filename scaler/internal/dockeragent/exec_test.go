@@ -1,7 +1,6 @@
 package dockeragent
 
 import (
-	"net/http"
 	"testing"
 	"time"
 
@@ -23,16 +22,14 @@ func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 	})
 	startCommand := func() (end func()) {
 		created := must[client.ExecCreateResult](t)(docker.ExecCreate(t.Context(), id,
-			client.ExecCreateOptions{Cmd: []string{"/demo-function"}, Env: []string{"PORT=9000"}}))
-		must[client.ExecStartResult](t)(docker.ExecStart(t.Context(), created.ID, client.ExecStartOptions{Detach: true}))
-		url := "http://" + newContainerInfo(env.inspect(id), nil, nil).address + ":9000/shutdown"
-		return func() {
-			testkit.Eventually(t, 20*time.Second, "the command is told to exit", func() bool {
-				request := must[*http.Request](t)(http.NewRequestWithContext(t.Context(), http.MethodPost, url, http.NoBody))
-				response, err := http.DefaultClient.Do(request)
-				return err == nil && response.Body.Close() == nil
-			})
-		}
+			client.ExecCreateOptions{Cmd: []string{"/demo-function"}, Env: []string{"PORT=9000"},
+				TTY: true, AttachStdin: true, AttachStdout: true}))
+		terminal := must[client.ExecAttachResult](t)(
+			docker.ExecAttach(t.Context(), created.ID, client.ExecAttachOptions{TTY: true}))
+		t.Cleanup(terminal.Close)
+		must[string](t)(terminal.Reader.ReadString('\n')) // it has started
+		const controlC = 3
+		return func() { must[int](t)(terminal.Conn.Write([]byte{controlC})) }
 	}
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	endCommand := startCommand() // the agent gets no event for this one

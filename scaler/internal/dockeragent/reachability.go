@@ -119,13 +119,14 @@ func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string 
 	case primary.unreachable == unreachableWithoutPort:
 		return function.BorrowedNetworkWarning
 	}
+	networks := cmp.Or(strings.Join(d.networks, ", "), "default") // outside a container, any will do
 	service := "its service"
 	if primary.networkOwner != nil {
 		service = "the service of " + strings.TrimPrefix(primary.networkOwner.Name, "/")
 	}
 	return "if it is a database or another dependency, leave it on its private network and name it in the " +
 		function.AnnotationDependsOn + " of its application; if it is an application that SlimFaas should call, give " +
-		service + ", in addition to its own, one of these networks: [" + strings.Join(d.networks, ", ") + "]"
+		service + ", in addition to its own, one of these networks: [" + networks + "]"
 }
 
 // republishUnreachable publishes the functions whose state depends on who depends on them. The caller holds d.mu.

@@ -54,13 +54,16 @@ func TestReconnectionKeepsAliasesAndFixedAddress(t *testing.T) {
 	removeNetwork()
 	awaitProblem("docker network create " + env.namespace + " --subnet")
 	createNetwork("10.231.8.0/24")
-	awaitProblem("could not reconnect it")
+	// The address does not fit. Depending on its version, Docker refuses it now or at the next start.
+	recorder.WaitForWorkload(t, "web", "an attempt to reconnect", func(w orchestrator.Workload) bool {
+		return len(w.SetupErrors) == 0 || strings.Contains(w.SetupErrors[0], "could not reconnect it")
+	})
 
 	stopAgent() // the next one has nothing but the container to go by
 	removeNetwork()
 	createNetwork("10.231.7.0/24")
 	env.startAgent()
-	awaitProblem("")
+	<-env.driver.initialSyncDone
 	must[wire.LocalScaled](t)(env.driver.Wake(wire.LocalWake{Function: "web"}))
 	recorder.WaitForWorkload(t, "web", "a ready replica", hasReadyReplicas(1))
 	endpoint := env.inspect(id).NetworkSettings.Networks[env.namespace]
