@@ -37,6 +37,7 @@ e2e-compose-full: COMPOSE_TIMEOUT := 2h
 BEFORE_PROJECT_NAMES := 22354806
 e2e-compose-full: export E2E_OLDER_PROGRAMS = $(CURDIR)/bin/base/$(shell git rev-parse $(BEFORE_PROJECT_NAMES))
 e2e-compose-full: compose-older-release e2e-compose ## run e2e-compose at full size
+	@cd integration && COMPOSE="$(COMPOSE)" go test -count=1 -run TestComposeExamples ./manual
 compose-older-release:
 	@integration/bench/base.sh $$(git rev-parse $(BEFORE_PROJECT_NAMES))
 e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose
