@@ -27,6 +27,7 @@ const (
 	UnresolvedProxy     Kind = "unresolved-proxy"
 	RelayBypassesRule   Kind = "relay-bypasses-rule"
 	AmbiguousDNSName    Kind = "ambiguous-dns-name"
+	SharedDNSName       Kind = "shared-dns-name"
 	KeepsWaking         Kind = "wake-loop"
 )
 

@@ -381,10 +381,8 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 		!strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {
 		t.Errorf("many: %q", warnings)
 	}
-	if warnings := recorder.Get(t, "twice").DriverWarnings; len(warnings) != 1 ||
-		!strings.Contains(warnings[0], `app: "twice-2"`) ||
-		!strings.Contains(warnings[0], "twin-") {
-		t.Errorf("twice: %q", warnings)
+	if w := recorder.Get(t, "twice"); w.Project != "one" || len(w.DriverWarnings) > 0 { // a shared name is no mistake
+		t.Errorf("twice: %+v", w)
 	}
 	if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision,
