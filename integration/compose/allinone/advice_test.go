@@ -84,7 +84,7 @@ func TestFollowingTheAgentsAdvice(t *testing.T) {
 func TestFollowingTheAdviceOfTCPPorts(t *testing.T) {
 	skipUnlessFull(t)
 	image := importRedisImage(t)
-	startOnProxyNetwork(t, "-p", "127.0.0.1:36379:6379")
+	startOnProxyNetwork(t, "-e", "EDGE_LISTEN_PORTS=6379,9091", "-p", "127.0.0.1:36379:6379")
 	file := func(labels string) string {
 		return projectHeader + "  cache: {<<: *demo, image: " + image + `, command: [redis-server, --protected-mode, "no"],
     expose: ["6379"], labels: {<<: *fn, ` + labels + "}}"
@@ -92,7 +92,8 @@ func TestFollowingTheAdviceOfTCPPorts(t *testing.T) {
 	ping := func() error {
 		return exec.CommandContext(t.Context(), "redis-cli", "-e", "-h", "127.0.0.1", "-p", "36379", "ping").Run()
 	}
-	p := startProject(t, "tcp", file(`SlimFaas/Listen: "9091:6379/tcp", SlimFaas/Health: '{"path": "/"}'`))
+	p := startProject(t, "tcp", file(`SlimFaas/Listen: "9091/tcp, 7000/tcp", SlimFaas/Health: '{"path": "/"}'`))
+	awaitOutput(t, "explain cache", "or choose one of 6379", true)
 	awaitOutput(t, "explain cache", "possibly one of SlimFaas; choose another port", true)
 	awaitOutput(t, "explain cache", `SlimFaas/Health: '{"tcp": true}'`, true)
 
