@@ -76,7 +76,7 @@ chaos_tests := ^Test(Chaos|Workers$$|FullDisk|HungDisk|InvalidDataDirectory|PerC
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(root)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)
-slow_tests := ^Test(Clients|Chaos(Input|Sessions|ColdCalls|Hundred|Soak|FunctionPorts)|JupyterLab|GeneratedClient)
+slow_tests := ^Test(Clients|Chaos(Input|Sessions|ColdCalls|Hundred|Soak|Bus|FunctionPorts)|JupyterLab|GeneratedClient)
 slow: RUN := $(slow_tests)
 slow: chaos ## run the tests that exist only at full size
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n

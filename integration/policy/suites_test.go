@@ -25,7 +25,7 @@ type suite struct {
 const (
 	// workspaceDirs matches the packages of the product's modules. deploy/release is a module of its own.
 	workspaceDirs = `^(edge|queue|scaler|shared|deploy$|deploy/(internal|local|slimfaas))`
-	slowTests     = "^Test(Clients|Chaos(Input|Sessions|ColdCalls|Hundred|Soak|FunctionPorts)|JupyterLab|GeneratedClient)"
+	slowTests     = "^Test(Clients|Chaos(Input|Sessions|ColdCalls|Hundred|Soak|Bus|FunctionPorts)|JupyterLab|GeneratedClient)"
 	quickDirs     = `^integration/(cluster|docs|figures|history|openapi|policy|stored|surface|timing)\b`
 )
 
@@ -35,7 +35,7 @@ var suites = []suite{
 	{"test", "test", quickDirs, "", "", "$(short_packages) $(quick_packages)"},
 	{"manual", "manual", `^integration/manual$`, "", "", "$(processes) ./manual"},
 	{"test-long", "faults", `^integration/(faults|install|servers)$`, "", "", "./faults ./install ./servers"},
-	{"slow", "slow", `^integration/(clients|e2e|openapi)$`, slowTests, "", "slow_tests := " + slowTests},
+	{"slow", "slow", `^integration/(clients|e2e|faults|openapi)$`, slowTests, "", "slow_tests := " + slowTests},
 	{"transparency", "transparency", `^integration/transparency$`, "", "", "./transparency"},
 	{"transparency-full", "transparency-full", `^integration/transparency$`, "", "", "transparency-full: export"},
 	{"timing", "timing", `^integration/timing$`, "^TestTiming", "timing", "^TestTiming)"},

@@ -229,7 +229,7 @@ var notLimits = map[string]string{
 		EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER
 		EDGE_ACCESS_LOG_PER_SECOND`,
 	"It applies only between our programs, and to a replica that has left service and acknowledges nothing.": `
-		socket.SilenceTimeout socket.CheckInterval socket.maxProbes socket.ackDelay socket.checksPerTableRead`,
+		socket.SilenceTimeout socket.CheckInterval socket.ackDelay socket.checksPerTableRead`,
 	"It affects only what doctor reports.": `replica.bypassReportTTL`,
 	"It only delays a request that would otherwise be refused.": `
 		replica.addressReportTimeout replica.lateStartTimeout replica.unannouncedStartTimeout replica.unknownAddressTTL
