@@ -30,6 +30,8 @@ var cpuGroups = []cpuGroup{
 		componentNames: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"},
 	},
 	{name: "slimfaas-e2e-node", cpuShares: 1024, componentNames: []string{"containerd", "kubelet", "proxy", "dns"}},
+	// Every new connection waits for an enforcer, and the kernel drops packets if that falls behind.
+	{name: "slimfaas-e2e-network", cpuShares: 65536, componentNames: []string{policyEnforcer}},
 	{name: defaultCPUGroup, cpuShares: 1024},
 }
 
@@ -108,7 +110,8 @@ func (c *Cluster) removeCPUGroups() {
 
 // cgroupForComponent returns the name of the group that a component runs in.
 func cgroupForComponent(component string) string {
-	if strings.HasPrefix(component, "node") || strings.HasPrefix(component, policyEnforcer) {
+	component, _, _ = strings.Cut(component, "-") // drops the name of its node
+	if strings.HasPrefix(component, "node") {
 		component = "kubelet"
 	}
 	for _, group := range cpuGroups {
