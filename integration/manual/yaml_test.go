@@ -70,8 +70,8 @@ func completeExample(text string) string {
 		return text
 	}
 	if strings.HasPrefix(text, "SlimFaas/TargetFunction:") {
-		return "apiVersion: v1\nkind: Service\nspec: {ports: [{port: 80}]}\nmetadata:\n  name: shop\n  annotations:\n    " +
-			text
+		return "apiVersion: v1\nkind: Service\nspec: {ports: [{name: http, port: 80}]}\n" +
+			"metadata:\n  name: shop\n  annotations:\n    " + text
 	}
 	for _, pair := range dependentAnnotations {
 		if required, _, _ := strings.Cut(pair[1], " "); strings.Contains(text, pair[0]) && !strings.Contains(text, required) {
