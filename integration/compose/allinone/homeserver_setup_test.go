@@ -253,6 +253,7 @@ func (h *homeServer) verify() {
 			notes, header, err := h.visit(s, query)
 			switch {
 			case err != nil:
+				h.recreateStuckContainers(s)
 				return err
 			case len(notes) != len(s.notes):
 				return fmt.Errorf("it has %v, want %v", notes, s.notes)

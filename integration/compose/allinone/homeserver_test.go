@@ -66,6 +66,22 @@ func (h *homeServer) restartEngine() {
 	})
 }
 
+// recreateStuckContainers does what the agent advises if the engine shut down in the middle of a container's start.
+// Docker 20.10 can then refuse every further start of that container, whoever asks.
+func (h *homeServer) recreateStuckContainers(s *site) {
+	const format = `{{index .Config.Labels "com.docker.compose.service"}} {{.State.Error}}`
+	ids := docker(h.t, "ps", "-aq", "--no-trunc", "-f", "exited=128", "-f", "label=com.docker.compose.project="+s.name)
+	for id := range strings.FieldsSeq(ids) {
+		service, failure, _ := strings.Cut(docker(h.t, "inspect", "-f", format, id), " ")
+		if strings.Contains(failure, "task "+id+": already exists") {
+			advice := "up -d --force-recreate " + service
+			h.expectOutput("explain "+service+"."+s.name, advice)
+			h.t.Logf("the engine cannot start %s of %s any more; following the advice: %s", service, s.name, advice)
+			h.compose(s.name, strings.Fields(advice)...)
+		}
+	}
+}
+
 // Each round has every operation once, in an order that SEED chooses. Calls are pending during each operation.
 func TestHomeServerOperations(t *testing.T) {
 	h := newHomeServer(t, "wiki", "photos", "blog")
@@ -196,7 +212,7 @@ func TestPrunedFunctionIsMentioned(t *testing.T) {
 	const doctor = "doctor --ignore no-api-keys,unresolved-proxy,disk-filling"
 	output, err := h.awaitOutput(doctor, "No problems found")
 	h.must(err)
-	advice := regexp.MustCompile(note + "[^`]*`([^`]+)`").FindStringSubmatch(output)
+	advice := regexp.MustCompile(note + "(?s:.*?)run `([^`]+)`").FindStringSubmatch(output)
 	if advice == nil {
 		t.Fatalf("doctor does not mention the function:\n%s", output)
 	}

@@ -137,8 +137,12 @@ func (info *containerInfo) recreateAdvice() string {
 
 var networkNotFoundPattern = regexp.MustCompile(`network (\S+) not found`)
 
-// explainStartError adds a remedy if a start failed for a network that reconnect could not check.
+// explainStartError adds a remedy if a start failed for a network that reconnect could not check, or because an
+// engine that shut down during an earlier start has left its task behind.
 func (info *containerInfo) explainStartError(err error) error {
+	if err != nil && strings.Contains(err.Error(), "task "+info.state.ID+": already exists") {
+		return fmt.Errorf("%w; the engine was interrupted while it started the container, so %s", err, info.recreateAdvice())
+	}
 	if err == nil {
 		return nil
 	}
