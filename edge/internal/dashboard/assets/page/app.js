@@ -153,7 +153,7 @@ class Page extends Component {
           <div class="content" key=${tab}>
             ${tab === "" && this.renderOverview(now, range)}
             ${tab === "metrics" && html`<div class="metrics card large"><${parts.Metrics} range=${range} /></div>`}
-            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} now=${now} />`}
+            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} report=${setFailingJobs} now=${now} />`}
             ${tab === "data" && html`<${parts.Data} now=${now} />`}
             ${tab === "streams" && html`<${parts.Streams} />`}
           </div>
@@ -165,7 +165,12 @@ class Page extends Component {
 }
 
 // seen is the state received from the edge, with the recent history of the call rate.
-const seen = { ...emptyState(), history: [], lost: false };
+const seen = { ...emptyState(), history: [], failingJobs: [], lost: false };
+
+function setFailingJobs(jobs) {
+  seen.failingJobs = jobs;
+  setTimeout(renderPage); // it may be called during a render
+}
 
 let isPrinting = false; // a printed page lists all functions
 

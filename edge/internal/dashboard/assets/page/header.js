@@ -19,15 +19,22 @@ function summarizeWarnings(all) {
   }];
 }
 
+// summarizeJobs returns an issue for each failing job that has none yet. The edge reports only failing schedules.
+const summarizeJobs = (jobs, issues) =>
+  jobs.filter(({ Name }) => !issues.some((issue) => issue.Job === Name)).map(({ Name, ConsecutiveFailures }) => ({
+    Kind: "job", Tone: "warn", Job: Name, Text: `Job ${Name} is failing.`,
+    Why: `Its last ${ConsecutiveFailures} runs have failed.`, Do: "",
+  }));
+
 // summarizeHealth returns the page's status line: the most severe health issue as worst, and the rest as others.
-export function summarizeHealth({ live, system, functions, issues, lost }) {
+export function summarizeHealth({ live, system, functions, issues, failingJobs, lost }) {
   if (!live && !system) {
     const detail = "The edge is down, or you are not an operator. Open this page through localhost or an IP address.";
     return lost ? { tone: "bad", text: disconnected, detail } : { tone: "idle", text: "Connecting…", detail: "" };
   }
   if (!live) return { tone: "bad", text: disconnected, detail: "The data below is out of date. Reconnecting…" };
   const all = [...functions.values()];
-  const [worst, ...others] = [...issues, ...summarizeWarnings(all)];
+  const [worst, ...others] = [...issues, ...summarizeJobs(failingJobs, issues), ...summarizeWarnings(all)];
   if (worst) return { tone: worst.Tone, text: worst.Text, worst, others };
   if (!system.Asked) return { tone: "idle", text: "Checking the queue…", detail: "" }; // it may report issues
   if (functions.size === 0) {

@@ -108,7 +108,7 @@ class JobDetails extends Component {
   }
 }
 
-// Jobs lists the jobs. The one named by the job prop is expanded.
+// Jobs lists the jobs. The one named by the job prop is expanded. It passes the failing ones to report.
 export class Jobs extends Component {
   state = { jobs: [], runs: {}, note: "Loading…", done: "" };
 
@@ -123,6 +123,7 @@ export class Jobs extends Component {
 
   componentWillUnmount() {
     clearInterval(this.timer);
+    this.props.report([]);
   }
 
   async load() {
@@ -130,7 +131,8 @@ export class Jobs extends Component {
     try {
       const jobs = await request("GET", "jobs/status");
       const list = jobs.some((j) => j.Name === job) ? await request("GET", `job/${job}`) : null;
-      if (job !== this.props.job) return;
+      if (job !== this.props.job || !this.base) return;
+      this.props.report(jobs.filter((j) => j.ConsecutiveFailures > 1));
       this.setState({ jobs, runs: { job, list }, note: jobs.length ? "" : "No jobs are defined." });
     } catch (error) {
       this.setState({ note: error.message });
