@@ -42,3 +42,13 @@ func TestDecidingACallDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", allocations)
 	}
 }
+
+func TestListOfJobsRevealsNoRunsWithoutKey(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []access.Keys{{}, {Holder: "ci"}, {IsOperator: true}} {
+		p := access.NewPrincipal(access.Caller{}, keys, access.Settings{HasKeys: true}, nil)
+		if got, want := p.May(access.SeeRunResults), keys != (access.Keys{}); got != want {
+			t.Errorf("with %+v: %v, want %v", keys, got, want)
+		}
+	}
+}
