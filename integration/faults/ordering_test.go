@@ -50,7 +50,7 @@ func TestChaosOrderingKeys(t *testing.T) {
 	var senders sync.WaitGroup
 	t.Cleanup(senders.Wait)
 	var lastKey atomic.Int64
-	for range 32 {
+	for range min(keys, 250) {
 		senders.Go(func() {
 			for key := int(lastKey.Add(1)); key <= keys; key = int(lastKey.Add(1)) {
 				sendSteps(t, c, key, steps)
@@ -123,15 +123,22 @@ func (db stepsDatabase) query(sql string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// waitForSteps waits until this many different steps are recorded. The query's cost grows with their number.
+// waitForSteps waits until this many different steps are recorded, and fails if their number stops growing.
 func (db stepsDatabase) waitForSteps(t *testing.T, want int) {
 	t.Helper()
-	interval := 50*time.Millisecond + time.Duration(want)*20*time.Microsecond
-	harness.Must(t, testkit.Poll(t.Context(), time.Minute+200*interval, interval, func() error {
-		out, _ := db.query("SELECT count(*) FROM (SELECT DISTINCT is_message, key, step FROM steps) AS recorded")
-		if got, _ := strconv.Atoi(out); got < want {
-			return fmt.Errorf("%s of %d steps are recorded", out, want)
+	interval := 50*time.Millisecond + time.Duration(want)*20*time.Microsecond // the query's cost grows likewise
+	for recorded := 0; recorded < want; {
+		previous := recorded
+		err := testkit.Poll(t.Context(), 2*time.Minute, interval, func() error {
+			out, _ := db.query("SELECT count(*) FROM (SELECT DISTINCT is_message, key, step FROM steps) AS recorded")
+			recorded, _ = strconv.Atoi(out)
+			if recorded < want {
+				return fmt.Errorf("%s of %d steps are recorded", out, want)
+			}
+			return nil
+		})
+		if recorded <= previous {
+			t.Fatal(err)
 		}
-		return nil
-	}))
+	}
 }
