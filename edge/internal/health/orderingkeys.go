@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/callid"
-	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,8 +27,8 @@ func checkBlockedKey(f *Function, _ time.Time) (Issue, bool) {
 				"spread the messages over more keys.", f.Name)
 		}
 		if key.GetFillsWindow() {
-			issue.Reason += fmt.Sprintf(" Its subscription to %s has reached the limit of %d blocked messages, so "+
-				"messages with other keys wait too.", holder.GetStream(), streams.MaxBlockedMessages)
+			issue.Reason += fmt.Sprintf(" Its subscription to %s has reached the limit of blocked messages, so "+
+				"messages with other keys wait too.", holder.GetStream())
 		}
 		return issue, true
 	}
@@ -56,8 +54,9 @@ func DescribeKeyHolder(holder *wire.Call) string {
 	return text + ", which is running"
 }
 
+// idOf formats the ID like package callid, which is not pure.
 func idOf(call *wire.Call) string {
-	var id callid.ID
+	var id [16]byte
 	copy(id[:], call.GetId())
-	return id.String()
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
