@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"k8s.io/client-go/informers"
@@ -24,8 +25,11 @@ func main() {
 	client := kubernetes.NewForConfigOrDie(config)
 	factory := informers.NewSharedInformerFactory(client, 0)
 	core := factory.Core().V1()
+	// The cluster queues packets with iptables. Whenever the controller replaces its own nftables table, as for each new
+	// pod, the kernel drops all queued packets. That cannot be turned off, so the table gets a name that is too long.
+	options := networkpolicy.Config{NodeName: os.Args[2], QueueID: 100, NFTableName: strings.Repeat("x", 300)}
 	controller, err := networkpolicy.NewController(client, factory.Networking().V1().NetworkPolicies(),
-		core.Namespaces(), core.Pods(), nil, nil, nil, nil, networkpolicy.Config{NodeName: os.Args[2], QueueID: 100})
+		core.Namespaces(), core.Pods(), nil, nil, nil, nil, options)
 	if err != nil {
 		log.Fatal(err)
 	}
