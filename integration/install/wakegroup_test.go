@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -65,10 +66,10 @@ func TestWakeGroupsWithBullMQ(t *testing.T) {
 	}
 	requirePrograms(t, "node", "npm", "redis-server")
 	const set = `
-  web-%[1]s: {command: exec node app.js web %[2]d, health: {tcp: true}, annotations: {%[3]s}}
-  worker-%[1]s: {command: exec node app.js worker %[2]d, health: {none: true}, annotations: {%[3]s}}
+  web-%[1]s: {command: "true >launched; exec node app.js web %[2]d", health: {tcp: true}, annotations: {%[3]s}}
+  worker-%[1]s: {command: "true >launched; exec node app.js worker %[2]d", health: {none: true}, annotations: {%[3]s}}
   redis-%[1]s:
-    command: sleep 1; exec redis-server --bind 127.0.0.1 --port %[4]v --save ''
+    command: true >launched; sleep 1; exec redis-server --bind 127.0.0.1 --port %[4]v --save ''
     health: {tcp: true}
     annotations: {%[3]s, %[5]s}`
 	const group = "SlimFaas/TimeoutSecondBeforeSetReplicasMin: 5, SlimFaas/WakeGroup: "
@@ -93,8 +94,14 @@ func TestWakeGroupsWithBullMQ(t *testing.T) {
 			t.Fatalf("got %q and %v:\n%s", body, err, up.Output())
 		}
 		slowest := max(webStart, workerStart)
-		t.Logf("figure set %s: the job's result after %.2f s, slowest start %.2f s", name, took, slowest)
-		if took > slowest+1 {
+		marker, err := os.Stat(filepath.Join(dir, "launched"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		lastLaunch := marker.ModTime().Sub(sentAt).Seconds()
+		t.Logf("figure set %s: all launched after %.2f s, slowest start %.2f s, the job's result after %.2f s",
+			name, lastLaunch, slowest, took)
+		if took > slowest+1 || lastLaunch > 1 {
 			t.Errorf("set %s took more than a second longer than its slowest member", name)
 		}
 		if got, want := up.awakeFunctions(), fmt.Sprintf("redis-%[1]s web-%[1]s worker-%[1]s", name); got != want {

@@ -162,7 +162,7 @@ func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 	}
 	timeouts := rules.ScaleDownTimeout
 	for _, rule := range timeouts {
-		updateNext(rules.nearbyOccurrences(now, rule.Time, zone), 1) // 1 ns later, because a rule applies strictly after its time
+		updateNext(rules.nearbyOccurrences(now, rule.Time, zone), 1) // a rule applies 1 ns after its time
 	}
 	endsAtMidnight := len(timeouts) == 1 || (len(timeouts) > 1 && len(rules.Days) > 0)
 	if endsAtMidnight {
