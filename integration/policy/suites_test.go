@@ -40,6 +40,7 @@ var suites = []suite{
 	{"transparency-full", "transparency-full", `^integration/transparency$`, "", "", "transparency-full: export"},
 	{"timing", "timing", `^integration/timing$`, "^TestTiming", "timing", "^TestTiming)"},
 	{"e2e-install", "packages", `^integration/install$`, "", "timing", "-v ./install"},
+	{"e2e-install", "packages", `^integration/install$`, "^Test(GoInstall|WakeGroupsWithBullMQ)$", "", "-v ./install"},
 	{"e2e-install", "packages", `^deploy/release$`, "", "", "cd deploy/release && GOWORK=off go test ."},
 	{"apps", "apps", `^integration/apps$`, "", "", "cd integration/apps"},
 	{"e2e-web", "web", `^integration/web$`, "", "", "cd integration/web"},
