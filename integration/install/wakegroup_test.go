@@ -72,12 +72,13 @@ func TestWakeGroupsWithBullMQ(t *testing.T) {
     command: true >launched; sleep 1; exec redis-server --bind 127.0.0.1 --port %[4]v --save ''
     health: {tcp: true}
     annotations: {%[3]s, %[5]s}`
-	const group = "SlimFaas/TimeoutSecondBeforeSetReplicasMin: 5, SlimFaas/WakeGroup: "
+	// No request is pending at the first start, so the idle timeout of redis-b must outlast the start of web-b.
+	const group = "SlimFaas/WakeGroup: %s, SlimFaas/TimeoutSecondBeforeSetReplicasMin: %d"
 	portA := unusedPort(t)
 	portB := unusedPort(t)
 	dir := writeApp(t, "previews", map[string]string{"slimfaas.local.yaml": "functions:" +
-		fmt.Sprintf(set, "a", portA, group+"a", "{port}", fmt.Sprintf("SlimFaas/Listen: %d/tcp", portA)) +
-		fmt.Sprintf(set, "b", portB, group+"b", portB, "")})
+		fmt.Sprintf(set, "a", portA, fmt.Sprintf(group, "a", 5), "{port}", fmt.Sprintf("SlimFaas/Listen: %d/tcp", portA)) +
+		fmt.Sprintf(set, "b", portB, fmt.Sprintf(group, "b", 30), portB, "")})
 	if err := os.CopyFS(dir, os.DirFS("testdata/bullmq")); err != nil {
 		t.Fatal(err)
 	}
