@@ -17,11 +17,21 @@ import (
 
 const (
 	// podSliceLabel marks the slices that lead directly to a workload's pods.
-	podSliceLabel          = "slimfaas.io/direct"
+	podSliceLabel = "slimfaas.io/direct"
+	// handoverLabel identifies the handover that wrote a slice, so that a repeated one writes it again.
+	handoverLabel          = "slimfaas.io/handover"
 	invalidFunctionRefusal = "is an invalid function"
 )
 
 func isPodSlice(slice *discoveryv1.EndpointSlice) bool { return slice.Labels[podSliceLabel] != "" }
+
+// handoverOf returns the handoverLabel of a slice that is handed over, or "". One that was taken back keeps the label.
+func handoverOf(slice *discoveryv1.EndpointSlice) string {
+	if !isManagedByKubernetes(slice) {
+		return ""
+	}
+	return slice.Labels[handoverLabel]
+}
 
 // findDirectAccessRefusal returns why a Service must not lead directly to o's pods, or "". old is the previous
 // version of o, or nil.

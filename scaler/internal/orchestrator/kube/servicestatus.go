@@ -31,14 +31,22 @@ func (r *serviceRouting) diagnose(
 		}
 	}
 	workload := target.kind + " " + target.name
+	isInvalid := target.directAccessRefusal == invalidFunctionRefusal
+	mustBeClosed := !contents.pods && (!contents.edges || isInvalid)
 	switch {
-	case contents.edges && !contents.pods && target.directAccessRefusal == invalidFunctionRefusal:
+	case mustBeClosed && len(r.leftoversOf(s.objectName)) > 0:
+		return serviceStatus{
+			problem: "keeps endpoints that bypass the edges and that nothing updates, although " + workload + " " +
+				target.directAccessRefusal,
+			remedy: restoreSelector + ", or make " + target.name + " a valid function.",
+		}
+	case mustBeClosed && contents.edges:
 		return serviceStatus{
 			isClosed: true,
 			problem:  "stays closed to direct connections and wakes nothing, because " + workload + " " + invalidFunctionRefusal,
 			remedy:   restoreSelector + ", or correct the function's annotations.",
 		}
-	case !contents.edges && !contents.pods:
+	case mustBeClosed:
 		status := serviceStatus{
 			isClosed: true,
 			problem:  "stays closed, because " + workload + " " + target.directAccessRefusal,

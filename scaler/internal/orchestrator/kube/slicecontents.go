@@ -1,6 +1,10 @@
 package kube
 
-import "github.com/slimfaas/slimfaas/shared/hold"
+import (
+	"strconv"
+
+	"github.com/slimfaas/slimfaas/shared/hold"
+)
 
 // serviceState is everything that decides where a Service without a selector leads.
 type serviceState struct {
@@ -15,10 +19,20 @@ type serviceState struct {
 	listsPods          bool // one of this installation's slices leads to pods
 	listsAllPods       bool // no write is needed to list the workload's ready pods
 	isPartlyHandedOver bool
-	isHandedOver       bool // all slices are, and they list a pod
+	isHandedOver       bool // all slices are, by the current handover, and they list a pod
 
 	// handover is nil on a standby, and on a leader that has not read the queue's state yet.
 	handover *hold.Handover
+}
+
+func (s serviceState) isUninstalling() bool { return s.handover != nil && s.handover.Since != 0 }
+
+// handoverID returns the value of handoverLabel, or "" without an uninstall.
+func (s serviceState) handoverID() string {
+	if !s.isUninstalling() {
+		return ""
+	}
+	return strconv.FormatInt(s.handover.Since, 10)
 }
 
 // sliceContents says what a Service's slices must hold. The zero value closes the Service.
@@ -35,7 +49,7 @@ type sliceContents struct {
 // decideContents decides what a Service's slices hold. Whenever a Service moves between the edges and its pods, the
 // new endpoints are listed before the old ones go.
 func decideContents(s serviceState) sliceContents {
-	isUninstalling := s.handover != nil && s.handover.Since != 0
+	isUninstalling := s.isUninstalling()
 	if (s.isPartlyHandedOver && s.handover == nil) || (s.isHandedOver && isUninstalling) {
 		return sliceContents{leaveAlone: true}
 	}

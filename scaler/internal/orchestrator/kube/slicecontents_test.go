@@ -170,3 +170,57 @@ func TestHandedOverSlicesAreLeftAloneUntilUndone(t *testing.T) {
 	f.routing.handover = &hold.Handover{}
 	f.expectSteps(t, "edge:21000 next:80 pod:80", "edge:21000")
 }
+
+func (f *routingFixture) requireKey(isFunction string) {
+	f.putObject(testDeployment("web", 2, 1, map[string]string{
+		function.AnnotationFunction: isFunction, function.AnnotationRequireKey: "true",
+	}))
+}
+
+func TestRepeatedHandoverUsesCurrentPodsAndOverride(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	f.requireKey("true")
+	f.routing.handover = &hold.Handover{Since: 1, OpensRestricted: true}
+	f.expectSteps(t, "edge:21000 pod:80", "pod:80")
+	f.addPod("next")
+	f.addPod("pod", deletedAt(f.now))
+	f.routing.handover = &hold.Handover{Since: 2, OpensRestricted: true}
+	f.expectSteps(t, "edge:21000 next:80", "next:80")
+	f.routing.handover = &hold.Handover{Since: 3}
+	if status := f.expectSteps(t, ""); !status.isClosed || !status.isHandedOver {
+		t.Errorf("status %+v", status)
+	}
+}
+
+func TestUnopenedPortDoesNotKeepOtherPortsBypassed(t *testing.T) {
+	t.Parallel()
+	f := newRoutingFixture(21001)
+	f.putObject(testDeployment("web", 1, 1, map[string]string{function.AnnotationFunction: "false"}))
+	f.addService("ns", "shop", corev1.ServiceSpec{
+		Ports: []corev1.ServicePort{{Name: "http", Port: 80}, {Name: "metrics", Port: 81}},
+	})
+	f.addPod("pod")
+	f.expectSteps(t, "pod:80 pod:81")
+	f.requireKey("true")
+	f.addEdge("edge", nil)
+	httpPort, _ := f.routing.storedPort(f.routing.services[objectName{"ns", "shop"}], "http")
+	f.report("edge", uint32(httpPort))
+	edge := fmt.Sprint("edge:", httpPort)
+	f.expectSteps(t, edge+" pod:80 pod:81", edge+" pod:81")
+	f.report("edge")
+	f.expectSteps(t, "pod:81")
+}
+
+func TestServiceWithLeftoversIsNotReportedAsClosed(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	f.requireKey("false")
+	f.routing.putSlice(&discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
+		Namespace: "ns", Name: "leftover",
+		Labels: map[string]string{discoveryv1.LabelServiceName: "shop", discoveryv1.LabelManagedBy: kubernetesManager},
+	}})
+	if status := f.expectSteps(t, ""); status.isClosed || !strings.Contains(status.problem, "bypass the edges") {
+		t.Errorf("status %+v", status)
+	}
+}

@@ -90,6 +90,9 @@ func (p *slicePlanner) planService(s *routedService) {
 		p.statuses[s.objectName] = serviceStatus{isHandedOver: true}
 		return
 	}
+	if state.isFunction && !state.isUninstalling() {
+		podSlices = p.routing.awaitingEdges(s, podSlices)
+	}
 	desired := p.edgeSlices(s, contents.edges)
 	if contents.pods {
 		desired = append(desired, podSlices...)
@@ -98,6 +101,7 @@ func (p *slicePlanner) planService(s *routedService) {
 	for _, slice := range desired {
 		if contents.handOver {
 			slice.Labels[discoveryv1.LabelManagedBy] = kubernetesManager
+			slice.Labels[handoverLabel] = state.handoverID()
 		}
 		p.planWrite(s, slice)
 	}
@@ -127,32 +131,48 @@ func (p *slicePlanner) observe(
 			state.listsAllPods = false
 		}
 	}
-	managesAny := false
+	isAnyPending := false
 	for _, slice := range r.slicesByService[s.objectName] {
 		if r.isOwn(slice) {
 			state.listsPods = state.listsPods || isPodSlice(slice)
 			state.isPartlyHandedOver = state.isPartlyHandedOver || isManagedByKubernetes(slice)
-			managesAny = managesAny || !isManagedByKubernetes(slice)
+			isAnyPending = isAnyPending || handoverOf(slice) != state.handoverID()
 		}
 	}
-	state.isHandedOver = state.listsPods && !managesAny
+	state.isHandedOver = state.isUninstalling() && state.listsPods && !isAnyPending
 	return state
 }
 
 // listsEdges reports whether a Service has TCP ports, and a ready edge is listed for each.
 func (r *serviceRouting) listsEdges(s *routedService) (ok bool) {
-	isReady := func(e discoveryv1.Endpoint) bool { return e.Conditions.Ready != nil && *e.Conditions.Ready }
 	for i := range s.ports {
 		if !isTCPPort(&s.ports[i]) {
 			continue
 		}
-		_, slice := r.storedPort(s, s.ports[i].Name)
-		ok = slice != nil && slices.ContainsFunc(slice.Endpoints, isReady)
+		ok = r.listsEdge(s, s.ports[i].Name)
 		if !ok {
 			break
 		}
 	}
 	return ok
+}
+
+// listsEdge reports whether a ready edge is listed for one port of a Service.
+func (r *serviceRouting) listsEdge(s *routedService, portName string) bool {
+	_, slice := r.storedPort(s, portName)
+	return slice != nil && slices.ContainsFunc(slice.Endpoints, func(e discoveryv1.Endpoint) bool {
+		return e.Conditions.Ready != nil && *e.Conditions.Ready
+	})
+}
+
+// awaitingEdges filters the pod slices of a function down to those that exist and whose port has no edge yet. A port
+// that the edges never open must not let callers bypass the access rules on the other ports.
+func (r *serviceRouting) awaitingEdges(
+	s *routedService, podSlices []*discoveryv1.EndpointSlice,
+) []*discoveryv1.EndpointSlice {
+	return slices.DeleteFunc(podSlices, func(slice *discoveryv1.EndpointSlice) bool {
+		return r.ownSlices[objectName{s.namespace, slice.Name}] == nil || r.listsEdge(s, *slice.Ports[0].Name)
+	})
 }
 
 // edgeSlices returns the slices of a Service's edge ports. They exist even without endpoints, so that the Service
@@ -188,7 +208,8 @@ func (p *slicePlanner) planWrite(s *routedService, desired *discoveryv1.Endpoint
 	if !p.in.isLeading && edgePortOf(current) != edgePortOf(desired) {
 		return
 	}
-	if isUpToDate(current, desired) && isManagedByKubernetes(current) == isManagedByKubernetes(desired) {
+	if isUpToDate(current, desired) && isManagedByKubernetes(current) == isManagedByKubernetes(desired) &&
+		handoverOf(current) == handoverOf(desired) {
 		return
 	}
 	// A slice keeps its name when Kubernetes takes it over.
