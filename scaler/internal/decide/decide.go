@@ -90,6 +90,7 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		depsBlockingStart = nil
 	}
 	d := ev.decideReplicas(f, depsBlockingStart)
+	ev.explainRateLimit(f, &d)
 	d.Warnings, d.BlockingPausedFunction = warnings, ev.pausedDependency(f)
 	for _, name := range unreadyDeps {
 		dep := ev.byName[name]
@@ -280,6 +281,24 @@ func (ev *Evaluator) awakeReason(need wakeNeed) string {
 		return "recent activity of " + need.sourceFunction
 	default:
 		return function.ReasonIdle
+	}
+}
+
+// explainRateLimit rewords d if it calls a function idle or unused that is between two attempts of a backlog.
+func (ev *Evaluator) explainRateLimit(f *Function, d *Decision) {
+	const reason = "async calls are waiting for the rate limit"
+	if f.AsyncCalls.RateLimited == 0 || f.AsyncCalls.NextAttemptAt.IsZero() {
+		return
+	}
+	idleTimeout := f.Spec.IdleTimeout(ev.now)
+	staysAwake := f.AsyncCalls.NextAttemptAt.Before(ev.needs[f.Name].lastActivityAt.Add(idleTimeout))
+	switch {
+	case d.Reason == function.ReasonAsleep:
+		d.Reason = function.ReasonAsleepPrefix + reason
+		d.WhatWouldChangeIt = "wakes for the next attempt, or on a sync call, wake request or scheduled wake-up"
+	case d.Reason == function.ReasonIdle && staysAwake:
+		d.Reason = reason
+		d.WhatWouldChangeIt = ev.describeSleep(wakeNeed{cause: reason}, d.Replicas, f.Spec.ReplicasMin, idleTimeout)
 	}
 }
 

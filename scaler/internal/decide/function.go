@@ -152,6 +152,7 @@ type AsyncCalls struct {
 	Delayed          uint64    // not due yet: waiting for a retry or a requested delay
 	Abandoned        uint64    // the calls AwaitingCallback whose process has ended
 	HeldBack         uint64    // the Delayed calls that wait for an ordering key or the rate
+	RateLimited      uint64    // the HeldBack calls that wait only for the rate
 	NextAttemptAt    time.Time // when the first Delayed call is due; zero if none
 	OldestDueAt      time.Time // when the oldest Queued call became due; zero if none or unknown
 	// ConcurrencyLimit is the reduced number of concurrent calls for a function that reported being busy.

@@ -15,6 +15,7 @@ type AsyncCalls struct {
 	Queued, Running, AwaitingCallback, Delayed uint64
 	Abandoned                                  uint64    // the calls AwaitingCallback whose process has ended
 	HeldBack                                   uint64    // the Delayed calls that wait for an ordering key or the rate
+	RateLimited                                uint64    // the HeldBack calls that wait only for the rate
 	NextAttemptAt                              time.Time // when the first Delayed call is due; zero if none
 	OldestDueAt                                time.Time // when the oldest Queued call became due; zero if none or unknown
 	ConcurrencyLimit                           int       // reduced limit of a busy function; 0 if not reduced
@@ -175,8 +176,9 @@ func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
 	// delayed.
 	calls := AsyncCalls{
 		Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting(),
-		Abandoned: min(f.GetAbandoned(), f.GetAwaiting()),
-		HeldBack:  min(f.GetBlocked()+f.GetRateLimited(), f.GetWaiting()),
+		Abandoned:   min(f.GetAbandoned(), f.GetAwaiting()),
+		HeldBack:    min(f.GetBlocked()+f.GetRateLimited(), f.GetWaiting()),
+		RateLimited: f.GetRateLimited(),
 	}
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
