@@ -175,12 +175,17 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	if streams == 1 {
 		streamLabel = "open stream or WebSocket"
 	}
-	rows.add("Calls", formatLabeledCounts(
+	calls := formatLabeledCounts(
 		"running", max(activity.InFlightSyncCalls-activity.OpenStreams, 0)+activity.EventDeliveries,
 		streamLabel, streams, "waiting for a replica", activity.AwaitingReplica,
 		"queued", activity.QueuedAsync, "waiting for a retry", activity.AwaitingRetry,
 		"waiting for a callback", activity.AwaitingCallback,
-	))
+	)
+	// These counts leave out the calls that wait for the rate, which the row "Rate limit" has.
+	if calls == "none" && result.RateLimit != "" && activity.NextAttemptInMs != nil {
+		calls = "waiting for the rate limit"
+	}
+	rows.add("Calls", calls)
 	rows.add("Held open by", result.describeHolders())
 	rows.add("Async calls", result.AsyncThrottleReason)
 	rows.add("Rate limit", result.RateLimit)

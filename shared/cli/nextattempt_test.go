@@ -22,3 +22,14 @@ func TestExplainSaysWhatDueRetryWaitsFor(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainShowsCallsThatWaitForRateLimit(t *testing.T) {
+	t.Parallel()
+	for want, nextAttemptInMs := range map[string]*int64{"none": nil, "waiting for the rate limit": new(int64)} {
+		result := explanation{RateLimit: "1/1h"}
+		result.Activity.NextAttemptInMs = nextAttemptInMs
+		if row := result.detailRows("Asleep")[1]; row[0] != "  Calls:" || row[1] != want {
+			t.Errorf("got the row %q, want the calls to be %q", row, want)
+		}
+	}
+}

@@ -61,11 +61,15 @@ func describeRateLimit(limit function.RateLimit, d *wire.FunctionDemand) string 
 	}
 	const maxShown = 100 * 365 * 24 * time.Hour // avoids an overflow
 	remaining := time.Duration(min(backlog-1, uint64(maxShown/interval))) * interval
-	if d.GetQueued() == 0 {
-		remaining += time.Duration(d.GetNextTryInMs()) * time.Millisecond
+	if d.GetQueued() == 0 { // a wait beyond the interval is some call's delay, which may be unrelated to the backlog
+		remaining += min(time.Duration(d.GetNextTryInMs())*time.Millisecond, interval)
 	}
-	return fmt.Sprintf("%s; at this rate, the backlog of %d will be done in %s", limit, backlog,
+	text := fmt.Sprintf("%s; at this rate, the backlog of %d will be done in %s", limit, backlog,
 		typed.FormatDuration(max(remaining.Round(time.Second), time.Second)))
+	if d.GetBlocked() > 0 {
+		text += ", or later if ordering keys hold it up"
+	}
+	return text
 }
 
 // describeBlockedKeys returns a line for each key that the queue has named, and one for the other blocked calls.
