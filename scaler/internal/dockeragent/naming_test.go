@@ -97,3 +97,52 @@ func TestOwnerIsInferredAfterAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+// Without evidence of sleep, the name goes where a restart of the earlier release would have put it.
+func TestUpgradeDoesNotMistakeOtherStopsForSleep(t *testing.T) {
+	t.Parallel()
+	keepRunning := func(_, newer *containerInfo) { newer.state.Status = plan.Running }
+	for name, test := range map[string]struct {
+		change           func(older, newer *containerInfo) // at first, older runs and newer has exited with 0
+		ownProject, want string
+	}{
+		"both run":       {change: keepRunning, want: "older"},
+		"own project":    {change: keepRunning, ownProject: "newer", want: "newer"},
+		"terminated":     {change: func(_, c *containerInfo) { c.state.ExitCode = 143 }, want: "newer"},
+		"crashed":        {change: func(_, c *containerInfo) { c.state.ExitCode = 1 }, want: "older"},
+		"out of memory":  {change: func(_, c *containerInfo) { c.inspected.State.OOMKilled = true }, want: "older"},
+		"paused by user": {change: func(_, c *containerInfo) { c.state.Status = plan.Paused }, want: "older"},
+		"paused to sleep": {want: "newer", change: func(_, c *containerInfo) {
+			c.state.Status = plan.Paused
+			c.labels[function.AnnotationSleepMode] = "pause"
+		}},
+		"fails when stopped": {want: "newer", change: func(_, c *containerInfo) {
+			c.state.ExitCode = 1
+			c.state.AlwaysRestarts = true
+		}},
+		"reboot while the owner sleeps": {want: "older", change: func(older, newer *containerInfo) {
+			older.state.Status = plan.Exited
+			newer.state.StartedAt = older.state.ExitedAt.Add(time.Hour)
+			newer.state.ExitedAt = older.state.ExitedAt.Add(2 * time.Hour)
+		}},
+	} {
+		d := newInertDriver(t)
+		d.ownProject = test.ownProject
+		d.savedStartTimes = map[string]time.Time{"older": {}, "newer": {}}
+		older := exitedContainer("older")
+		older.state.Status = plan.Running
+		newer := exitedContainer("newer")
+		newer.createdAt = older.createdAt.Add(time.Second)
+		test.change(older, newer)
+		for _, info := range []*containerInfo{older, newer} {
+			info.project = info.state.ID
+			info.functionName = "app"
+			d.restoredStopCauses = map[string]plan.StopCause{info.state.ID: plan.CauseUnexplainedServerStop}
+			d.updateContainer(info.state.ID, info, true)
+		}
+		d.nameInitialWorkloads()
+		if got := d.publishedState.Workload("app").Project; got != test.want {
+			t.Errorf("%s: app belongs to %s, want %s", name, got, test.want)
+		}
+	}
+}
