@@ -48,6 +48,8 @@ var homeOperations = []homeOperation{
 	{"server restart", func(h *homeServer, _ *site) { h.compose("server", "restart") }},
 	{"server down and up", func(h *homeServer, _ *site) {
 		h.compose("server", "down")
+		// The shared network is now unused, unless an application is awake.
+		runDocumentedCommands(h.t, h.dir, "yes | "+readDocsBlock(h.t, composePage, "## Prune safely", "sh"))
 		h.compose("server", "up", "-d")
 	}},
 }
