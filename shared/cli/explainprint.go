@@ -36,6 +36,9 @@ func (result *explanation) print(out io.Writer, listing *overview, programName s
 		listed = listing.Functions[0]
 		functionURL = listing.functionURL(&listed)
 	}
+	if listed.Unreachable != "" {
+		functionURL = "none, because " + listed.Unreachable
+	}
 	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
 		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
 	summary := result.summaryRows(functionURL, result.describeNext(listed.State))

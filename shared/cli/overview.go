@@ -70,6 +70,7 @@ type listedFunction struct {
 	Ports       []portview.Port `json:"Ports"`
 	TCPOnly     bool            `json:"TCPOnly"` // it has no HTTP routes
 	Connections int             `json:"Connections"`
+	Unreachable string          `json:"Unreachable"` // why edges cannot call it
 
 	raw json.RawMessage // the entry as the edge sent it
 }
@@ -117,11 +118,11 @@ func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
 	}
 }
 
-// functionURL returns the URL of f, only its path if the public address is unknown, or "" if it has no HTTP
-// routes. It never uses the internal port, where a function's scripts would run in a browser with the
+// functionURL returns the URL of f, only its path if the public address is unknown, or "" if it takes no HTTP
+// calls. It never uses the internal port, where a function's scripts would run in a browser with the
 // permissions of an operator.
 func (o *overview) functionURL(f *listedFunction) string {
-	if f.TCPOnly {
+	if f.TCPOnly || f.Unreachable != "" {
 		return ""
 	}
 	path := "/function/" + f.Name + "/"

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 )
@@ -35,5 +36,21 @@ func TestFormatDurationOmitsZeroUnits(t *testing.T) {
 		if got := formatDuration(d); got != want {
 			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
 		}
+	}
+}
+
+func TestUnreachableFunctionHasNoURL(t *testing.T) {
+	t.Parallel()
+	var listing overview
+	if err := json.Unmarshal([]byte(`{"Functions":[{"Name":"db","Unreachable":"it is remote"}]}`), &listing); err != nil {
+		t.Fatal(err)
+	}
+	if got := listing.functionURL(&listing.Functions[0]); got != "" {
+		t.Errorf("its URL is %s", got)
+	}
+	var out strings.Builder
+	err := (&explanation{Function: "db"}).print(&out, &listing, "slimfaas")
+	if err != nil || !strings.Contains(out.String(), "none, because it is remote") {
+		t.Errorf("explain prints %s, %v", &out, err)
 	}
 }

@@ -130,7 +130,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	}
 	d, input := st.decision, st.decisionInput
 	e := &Explanation{
-		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: d.WhatWouldChangeIt,
+		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: st.describeNext(f),
 		Command: f.Command, Images: f.Images,
 		Restarting:      st.restart != nil,
 		WaitingFor:      concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls),
@@ -292,4 +292,12 @@ func (c *Controller) Totals() Totals {
 		Passes:          c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()),
 		LongestPass: time.Duration(c.counters.longestPassNanos.Load()),
 	}
+}
+
+// describeNext says what would change the decision. No call wakes a function that edges cannot reach.
+func (st *functionState) describeNext(f *workload.Function) string {
+	if f.UnreachableReason != "" && st.decision.Reason == function.ReasonAsleep {
+		return "wakes with a function that depends on it, a wake request or a scheduled wake-up"
+	}
+	return st.decision.WhatWouldChangeIt
 }

@@ -70,3 +70,18 @@ func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T)
 		})
 	})
 }
+
+func TestUnreachableFunctionIsNotSaidToWakeOnCalls(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("db", nil)
+		fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.UnreachableReason = "it is remote" })
+		_ = fx.runAsLeader(1, func() {
+			fx.sendFullReports()
+			fx.sleep(time.Second)
+			if e := fx.explain("db"); !strings.HasPrefix(e.WhatWouldChangeIt, "wakes with a function") {
+				t.Errorf("explained as %+v", e)
+			}
+		})
+	})
+}

@@ -48,6 +48,7 @@ func (h *Home) addHealthIssues(response *homeResponse, r *http.Request, info *ht
 		if f, ok := h.api.FindFunction(entry.Name); ok {
 			entry.Address = h.PublicListener.WithHost(dashboard.HostOf(f))
 			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
+			entry.Unreachable = f.Record().GetUnreachable()
 		}
 	}
 }

@@ -64,6 +64,8 @@ type homeFunction struct {
 	Address published.Address `json:"Address,omitzero"`
 	Ports   []portview.Port   `json:"Ports,omitempty"`
 	TCPOnly bool              `json:"TCPOnly,omitempty"` // the function has no HTTP routes
+	// Unreachable says why edges cannot call the function, or is empty.
+	Unreachable string `json:"Unreachable,omitempty"`
 	dashboard.FunctionSummary
 }
 

@@ -68,6 +68,7 @@ schemas:
       Address: &address Where users reach the function.
       Ports: &edgePorts The function's own ports on the edges (`SlimFaas/Listen` and Kubernetes Services).
       TCPOnly: &tcpOnly True if the function has only TCP ports, and therefore no HTTP routes.
+      Unreachable: Why edges cannot call the function, such as a database on a private Docker network.
   EdgePort:
     go: shared/portview.Port
     text: A port on the edges whose traffic goes to one function.
