@@ -79,6 +79,7 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 }
 
 const (
+	causeWoken          = "it was woken"
 	causeDeployed       = "its pod template changed (SlimFaas/WakeOnDeploy)"
 	causeOpenStream     = "an open stream or WebSocket keeps it awake"
 	causeOpenConnection = "an open TCP connection keeps it awake"
@@ -99,8 +100,8 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
 		return causeDeployed
 	}
-	if ev.hasUnfinishedWake(f) {
-		return "it was woken"
+	if ev.hasUnfinishedWake(f, latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt)) {
+		return causeWoken
 	}
 	return ""
 }
@@ -108,11 +109,11 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 // hasUnfinishedWake reports whether f was woken and has not started yet only because of its dependencies. The call or
 // wake request may be long gone by the time they are ready. The wake ends if an operator intervenes, and at the
 // latest when their start timeouts have passed.
-func (ev *Evaluator) hasUnfinishedWake(f *Function) bool {
+func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
 	if _, isPinned := f.activeOverride(ev.now); isPinned || !f.WaitedForDependencies || f.RequestedReplicas > 0 {
 		return false
 	}
-	deadline := latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt)
+	deadline := wokenAt
 	for _, name := range ev.transitiveDependencies(f) {
 		dep := ev.byName[name]
 		pinnedReplicas, isPinned := dep.activeOverride(ev.now)

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -40,6 +41,49 @@ func (ev *Evaluator) shareNeeds(functions []*Function) {
 			ev.adoptNeed(f, anyFunctionNeed, "any function")
 		}
 	}
+	ev.finishGroupWakes(functions, groupNeeds)
+}
+
+// finishGroupWakes lets every member of a woken group start, and delays the idle timeouts of the others until it has.
+// Otherwise, a Redis could be asleep again before its slow worker connects. The delay wakes no sleeping member.
+func (ev *Evaluator) finishGroupWakes(functions []*Function, groupNeeds map[function.GroupID]wakeNeed) {
+	starts := map[function.GroupID]wakeNeed{}
+	for _, f := range functions {
+		id := f.WakeGroupID()
+		if id.Name == "" || f.Paused || f.HasInvalidConfig || f.ExitedSuccessfully {
+			continue
+		}
+		wokenAt := groupNeeds[id].lastWokenByOthersAt
+		startingUntil := ev.startingUntil(f, wokenAt)
+		if ev.hasUnfinishedWake(f, wokenAt) {
+			need := ev.needs[f.Name]
+			need.cause = cmp.Or(need.cause, causeWoken)
+			ev.needs[f.Name] = need
+			startingUntil = ev.now
+		}
+		start := starts[id]
+		start.merge(f.Name, wakeNeed{lastActivityAt: startingUntil}, "")
+		starts[id] = start
+	}
+	for _, f := range functions {
+		if start, ok := starts[f.WakeGroupID()]; ok {
+			ev.adoptNeed(f, start, "")
+		}
+	}
+}
+
+// startingUntil returns when f became ready after its group was woken, or now if it is still starting. The result is
+// zero if that is past its start timeout, so a member that keeps crashing cannot keep the others awake.
+func (ev *Evaluator) startingUntil(f *Function, wokenAt time.Time) time.Time {
+	until := f.ReadySince
+	if f.RequestedReplicas > 0 && f.ReadyReplicas == 0 {
+		until = ev.now
+	}
+	cutoff := until.Add(-f.effectiveStartTimeout())
+	if wokenAt.Before(cutoff) || f.DiscoveredOrStartedAt.Before(cutoff) {
+		return time.Time{}
+	}
+	return until
 }
 
 // adoptNeed merges shared into the need of f. sources describes the functions that shared comes from.

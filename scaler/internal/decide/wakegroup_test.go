@@ -17,6 +17,13 @@ func TestWakeGroup(t *testing.T) {
 			f.ReadyReplicas = 1
 		}
 	}
+	// startSlowly has web called some time ago, and worker starting since then.
+	startSlowly := func(since time.Duration, web, worker fn) {
+		start(web)
+		web.LastObservedActivityAt = ago(since)
+		worker.RequestedReplicas = 1
+		worker.DiscoveredOrStartedAt = ago(since)
+	}
 	// Before edit, web has a pending request if isCalled is set.
 	for name, c := range map[string]struct {
 		isCalled bool
@@ -40,6 +47,26 @@ func TestWakeGroup(t *testing.T) {
 			db.Spec.ReplicasMin = 1
 			worker.ReadySince = noon
 		}, "worker db"},
+		"a slow start holds members, but wakes none": {false, func(web, worker, _ fn) {
+			startSlowly(5*time.Minute, web, worker)
+		}, "web worker"},
+		"timeouts begin when the last is ready": {false, func(web, worker, _ fn) {
+			startSlowly(5*time.Minute, web, worker)
+			start(worker)
+			worker.ReadySince = ago(time.Second)
+		}, "web worker"},
+		"all sleep after a slow start": {false, func(web, worker, _ fn) {
+			startSlowly(5*time.Minute, web, worker)
+			start(worker)
+			worker.ReadySince = ago(2 * time.Minute)
+		}, ""},
+		"a failed start holds none": {false, func(web, worker, _ fn) { startSlowly(time.Hour, web, worker) }, ""},
+		"a wake outlasts a slow dependency": {false, func(web, worker, db fn) {
+			start(web, db)
+			web.LastObservedActivityAt = ago(5 * time.Minute)
+			worker.Spec.DependsOn = []string{"db"}
+			worker.WaitedForDependencies = true
+		}, "web worker db"},
 		"a TCP connection is not shared": {false, func(web, worker, db fn) {
 			start(web, worker, db)
 			db.OpenCalls = decide.OpenCalls{InFlight: 2, Streams: 2, Connections: 2}
