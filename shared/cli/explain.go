@@ -79,6 +79,8 @@ type explanation struct {
 		// NextAttemptInMs is the time until the next delayed async call is due, or nil if there is none.
 		NextAttemptInMs *int64   `json:"NextTryInMs"`
 		DependsOn       []string `json:"DependsOn"`
+		WakeGroup       string   `json:"WakeGroup"`
+		WakeSchedule    string   `json:"WakeSchedule"`
 	} `json:"Facts"`
 	// Scaling explains the autoscaler's calculation for an awake function. It may be nil.
 	Scaling *struct {

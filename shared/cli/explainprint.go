@@ -135,6 +135,8 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	}
 	rows.add("Min replicas", strconv.Itoa(result.Activity.MinReplicas))
 	rows.add("Depends on", cmp.Or(strings.Join(result.Activity.DependsOn, ", "), "none"))
+	rows.add("Wake group", result.Activity.WakeGroup)
+	rows.add("Wakes at", result.Activity.WakeSchedule)
 	rows.add("Next", next)
 	return rows
 }

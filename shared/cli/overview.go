@@ -210,8 +210,13 @@ func prefixWithProblem(reason, name, issueText, warning string) string {
 
 // needsExplanation reports whether `explain` would tell the user more about a possible problem of f.
 func (f *listedFunction) needsExplanation() bool {
-	return f.Trouble != "" && f.Trouble != deadLettersIssueKind ||
-		f.Reason != "" && slices.Contains([]string{"Starting", "Crashing", "Broken"}, f.State)
+	if f.Trouble != "" && f.Trouble != deadLettersIssueKind {
+		return true
+	}
+	if f.State == "Starting" && f.Reason == function.ReasonIdle { // an ordinary start that no call waits for
+		return false
+	}
+	return f.Reason != "" && slices.Contains([]string{"Starting", "Crashing", "Broken"}, f.State)
 }
 
 // print writes the table of functions and then the problems, each with the command to run next. The problems

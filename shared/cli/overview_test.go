@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 func TestFunctionURL(t *testing.T) {
@@ -52,5 +54,26 @@ func TestUnreachableFunctionHasNoURL(t *testing.T) {
 	err := (&explanation{Function: "db"}).print(&out, &listing, "slimfaas")
 	if err != nil || !strings.Contains(out.String(), "none, because it is remote") {
 		t.Errorf("explain prints %s, %v", &out, err)
+	}
+}
+
+func TestStartingWakeGroupMember(t *testing.T) {
+	t.Parallel()
+	listing := overview{Functions: make([]listedFunction, 1)}
+	listing.Functions[0].State = "Starting"
+	listing.Functions[0].Reason = function.ReasonIdle
+	if listing.Functions[0].needsExplanation() {
+		t.Error("an ordinary start is listed as a problem")
+	}
+	var result explanation
+	if err := json.Unmarshal([]byte(`{"Facts":{"WakeGroup":"preview","WakeSchedule":"08:00"}}`), &result); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := result.print(&out, &listing, "slimfaas"); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "Wake group: preview Wakes at: 08:00") {
+		t.Errorf("the wake rules are missing from:\n%s", &out)
 	}
 }

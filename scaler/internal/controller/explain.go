@@ -1,10 +1,12 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -87,6 +89,8 @@ type DecisionInputs struct {
 	ReplicasMin        int       `json:"ReplicasMin"`
 	ReplicasAtStart    int       `json:"ReplicasAtStart"`
 	DependsOn          []string  `json:"DependsOn"`
+	WakeGroup          string    `json:"WakeGroup,omitempty"`
+	WakeSchedule       string    `json:"WakeSchedule,omitempty"`
 	Override           *Override `json:"Override"`
 	LiveEdges          []string  `json:"LiveEdges"`
 	// QueueReadAgoMs is the age of the leader's copy of the queue's state.
@@ -149,6 +153,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			IdleTimeoutSeconds: int(f.Spec.IdleTimeout(now) / time.Second),
 			ReplicasMin:        f.Spec.ReplicasMin, ReplicasAtStart: f.Spec.ReplicasAtStart,
 			DependsOn: concatNonNil(f.Spec.DependsOn), LiveEdges: concatNonNil(t.liveEdgeNames()),
+			WakeGroup: f.Spec.WakeGroup, WakeSchedule: describeWakeSchedule(f.Spec.Schedule),
 		},
 	}
 	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.HasSharedAddress }) {
@@ -300,4 +305,14 @@ func (st *functionState) describeNext(f *workload.Function) string {
 		return "wakes with a function that depends on it, a wake request or a scheduled wake-up"
 	}
 	return st.decision.WhatWouldChangeIt
+}
+
+// describeWakeSchedule returns a text such as "08:00 on Sat, Sun (UTC)", or "" if the schedule has no wake-up.
+func describeWakeSchedule(schedule function.Schedule) string {
+	rules := schedule.Default
+	if len(rules.WakeUp) == 0 {
+		return ""
+	}
+	days := cmp.Or(strings.Join(rules.Days, ", "), "all days")
+	return fmt.Sprintf("%s on %s (%s)", strings.Join(rules.WakeUp, ", "), days, schedule.TimeZoneID)
 }

@@ -208,6 +208,8 @@ schemas:
       ReplicasMin: *replicasMin
       ReplicasAtStart: *replicasAtStart
       DependsOn: *dependencies
+      WakeGroup: The function's wake group, if it has one.
+      WakeSchedule: The times and days at which its schedule wakes it, as text, if there are any.
       Override: The replica count that an operator has set, or null.
       LiveEdges: The edges that are reporting their load.
       QueueReadAgoMs: The age of the scaler's copy of the queue's state, in milliseconds, or null if it has none.
