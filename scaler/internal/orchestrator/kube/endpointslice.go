@@ -125,7 +125,8 @@ func (r *serviceRouting) newSlice(
 
 // isUpToDate reports whether current needs no write. Labels and annotations that others added do not matter.
 func isUpToDate(current, desired *discoveryv1.EndpointSlice) bool {
-	return current != nil &&
+	hash := desired.Labels[functionLabel]
+	return current != nil && (hash == "" || current.Labels[functionLabel] == hash) &&
 		current.Labels[discoveryv1.LabelServiceName] == desired.Labels[discoveryv1.LabelServiceName] &&
 		equality.Semantic.DeepEqual(current.OwnerReferences, desired.OwnerReferences) &&
 		equality.Semantic.DeepEqual(current.Ports, desired.Ports) &&

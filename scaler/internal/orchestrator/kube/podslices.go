@@ -2,6 +2,8 @@ package kube
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -19,11 +21,20 @@ const (
 	// podSliceLabel marks the slices that lead directly to a workload's pods.
 	podSliceLabel = "slimfaas.io/direct"
 	// handoverLabel identifies the handover that wrote a slice, so that a repeated one writes it again.
-	handoverLabel          = "slimfaas.io/handover"
+	handoverLabel = "slimfaas.io/handover"
+	// functionLabel records that the Service's workload was seen as a function. Only then may the Service follow the
+	// pods of a workload that is none. Earlier releases kept such a Service closed, and never wrote this label.
+	functionLabel          = "slimfaas.io/function-hash"
 	invalidFunctionRefusal = "is an invalid function"
 )
 
 func isPodSlice(slice *discoveryv1.EndpointSlice) bool { return slice.Labels[podSliceLabel] != "" }
+
+// functionHash returns the value of functionLabel. The workload's name itself may be too long for a label.
+func (s *routedService) functionHash() string {
+	sum := sha256.Sum256([]byte(s.target.name))
+	return hex.EncodeToString(sum[:8])
+}
 
 // handoverOf returns the handoverLabel of a slice that is handed over, or "". One that was taken back keeps the label.
 func handoverOf(slice *discoveryv1.EndpointSlice) string {

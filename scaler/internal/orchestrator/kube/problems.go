@@ -28,7 +28,7 @@ func (d *Driver) reportProblems(r workloadRef) {
 		return
 	}
 	o := d.cluster.workloads[r]
-	if o == nil || len(o.annotations) == 0 {
+	if o == nil || (len(o.annotations) == 0 && d.cluster.routing.describeClosedServices(o) == "") {
 		delete(d.lastProblemCheck, r)
 		return
 	}

@@ -32,13 +32,13 @@ func (r *serviceRouting) diagnose(
 	}
 	workload := target.kind + " " + target.name
 	isInvalid := target.directAccessRefusal == invalidFunctionRefusal
+	refusal := cmp.Or(target.directAccessRefusal, "is not a function")
 	mustBeClosed := !contents.pods && (!contents.edges || isInvalid)
 	switch {
 	case mustBeClosed && len(r.leftoversOf(s.objectName)) > 0:
 		return serviceStatus{
-			problem: "keeps endpoints that bypass the edges and that nothing updates, although " + workload + " " +
-				target.directAccessRefusal,
-			remedy: restoreSelector + ", or make " + target.name + " a valid function.",
+			problem: "keeps endpoints that bypass the edges and that nothing updates, although " + workload + " " + refusal,
+			remedy:  restoreSelector + ", or make " + target.name + " a valid function.",
 		}
 	case mustBeClosed && contents.edges:
 		return serviceStatus{
@@ -49,7 +49,7 @@ func (r *serviceRouting) diagnose(
 	case mustBeClosed:
 		status := serviceStatus{
 			isClosed: true,
-			problem:  "stays closed, because " + workload + " " + target.directAccessRefusal,
+			problem:  "stays closed, because " + workload + " " + refusal,
 			remedy:   restoreSelector + ", once its pods may be reached without the edges' access rules.",
 		}
 		if !contents.handOver {

@@ -15,6 +15,7 @@ type serviceState struct {
 	isRestricted bool // its callers must not bypass the edges; always set with isInvalid
 
 	// These describe its current slices.
+	wasFunction        bool // one has the workload's functionLabel
 	listsEdges         bool // every port has a ready edge
 	listsPods          bool // one of this installation's slices leads to pods
 	listsAllPods       bool // no write is needed to list the workload's ready pods
@@ -60,7 +61,8 @@ func decideContents(s serviceState) sliceContents {
 		return sliceContents{edges: true, pods: s.listsPods && !s.listsEdges, deleteLeftovers: s.listsEdges}
 	}
 	isOverridden := isUninstalling && s.handover.OpensRestricted
-	mayOpen := s.hasWorkload && (!s.isRestricted || isOverridden)
+	isLeaving := s.isFunction || s.wasFunction
+	mayOpen := s.hasWorkload && ((isLeaving && !s.isRestricted) || isOverridden)
 	if mayOpen && !s.listsAllPods {
 		return sliceContents{edges: true, pods: true}
 	}

@@ -39,6 +39,12 @@ func TestDecideContents(t *testing.T) {
 		{"restricted workload", "edges", running, sliceContents{}},
 		{"restricted workload", "all pods", unknown, sliceContents{}},
 		{"", "all pods", running, sliceContents{}},
+		// Never seen as a function.
+		{"unmarked workload", "", running, sliceContents{}},
+		{"unmarked workload", "edges", unknown, sliceContents{}},
+		{"unmarked workload", "", uninstall, sliceContents{handOver: true}},
+		{"unmarked workload", "all pods", override, sliceContents{pods: true, handOver: true}},
+		{"unmarked function", "edges", uninstall, sliceContents{edges: true, pods: true}},
 		// Uninstalling.
 		{"function", "edges", uninstall, sliceContents{edges: true, pods: true}},
 		{"function", "edges, all pods", uninstall, sliceContents{pods: true, handOver: true}},
@@ -57,8 +63,8 @@ func TestDecideContents(t *testing.T) {
 		has := func(text string) bool { return strings.Contains(c.workload+c.slices, text) }
 		got := decideContents(serviceState{
 			hasWorkload: c.workload != "", isFunction: has("function"), isInvalid: has("invalid"),
-			isRestricted: has("restricted") || has("invalid"),
-			listsEdges:   has("edges"), listsPods: has("pods"), listsAllPods: has("all pods"),
+			isRestricted: has("restricted") || has("invalid"), wasFunction: !has("unmarked"),
+			listsEdges: has("edges"), listsPods: has("pods"), listsAllPods: has("all pods"),
 			isPartlyHandedOver: has("handed over"), isHandedOver: has("fully"), handover: c.handover,
 		})
 		if got != c.want {
@@ -196,11 +202,12 @@ func TestRepeatedHandoverUsesCurrentPodsAndOverride(t *testing.T) {
 func TestUnopenedPortDoesNotKeepOtherPortsBypassed(t *testing.T) {
 	t.Parallel()
 	f := newRoutingFixture(21001)
-	f.putObject(testDeployment("web", 1, 1, map[string]string{function.AnnotationFunction: "false"}))
 	f.addService("ns", "shop", corev1.ServiceSpec{
 		Ports: []corev1.ServicePort{{Name: "http", Port: 80}, {Name: "metrics", Port: 81}},
 	})
 	f.addPod("pod")
+	f.reconcile(true)
+	f.setFunction("false")
 	f.expectSteps(t, "pod:80 pod:81")
 	f.requireKey("true")
 	f.addEdge("edge", nil)
@@ -222,5 +229,35 @@ func TestServiceWithLeftoversIsNotReportedAsClosed(t *testing.T) {
 	}})
 	if status := f.expectSteps(t, ""); status.isClosed || !strings.Contains(status.problem, "bypass the edges") {
 		t.Errorf("status %+v", status)
+	}
+}
+
+func (f *routingFixture) setFunction(value string) {
+	f.putObject(testDeployment("web", 1, 1, map[string]string{function.AnnotationFunction: value}))
+}
+
+func TestServiceStaysClosedUntilWorkloadWasFunction(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*routingFixture){
+		"slice of 22354806": func(f *routingFixture) { delete(f.slice("shop").Labels, functionLabel) },
+		"other function":    func(f *routingFixture) { f.slice("shop").Labels[functionLabel] = "other" },
+		"no slice":          func(f *routingFixture) { f.routing.removeSlice(objectName{"ns", f.slice("shop").Name}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newServedFixture()
+			f.report("edge")
+			f.setFunction("false")
+			prepare(f)
+			status := f.expectSteps(t, "", "")
+			if !status.isClosed || !strings.HasSuffix(status.problem, "web is not a function") ||
+				!strings.Contains(status.remedy, restoreSelector) {
+				t.Errorf("status %+v", status)
+			}
+			f.setFunction("true")
+			f.expectSteps(t, "") // only the label changes
+			f.setFunction("false")
+			f.expectSteps(t, "pod:80")
+		})
 	}
 }

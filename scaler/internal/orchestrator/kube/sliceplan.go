@@ -99,6 +99,9 @@ func (p *slicePlanner) planService(s *routedService) {
 	}
 	earlierWrites := len(p.writes)
 	for _, slice := range desired {
+		if state.isFunction || state.wasFunction {
+			slice.Labels[functionLabel] = s.functionHash()
+		}
 		if contents.handOver {
 			slice.Labels[discoveryv1.LabelManagedBy] = kubernetesManager
 			slice.Labels[handoverLabel] = state.handoverID()
@@ -134,6 +137,7 @@ func (p *slicePlanner) observe(
 	isAnyPending := false
 	for _, slice := range r.slicesByService[s.objectName] {
 		if r.isOwn(slice) {
+			state.wasFunction = state.wasFunction || slice.Labels[functionLabel] == s.functionHash()
 			state.listsPods = state.listsPods || isPodSlice(slice)
 			state.isPartlyHandedOver = state.isPartlyHandedOver || isManagedByKubernetes(slice)
 			isAnyPending = isAnyPending || handoverOf(slice) != state.handoverID()
