@@ -23,6 +23,7 @@ import (
 	"github.com/nats-io/nkeys"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/internal/hostdial"
 	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -137,7 +138,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 	if o.TLS != nil {
 		options = append(options, nats.Secure(o.TLS), nats.TLSHandshakeFirst())
 	}
-	var dialer watchedDialer
+	dialer := watchedDialer{hosts: hostdial.Dialer{Timeout: dialTimeout, Shuffle: true}}
 	if o.InProcess != nil {
 		options = append(options, nats.InProcessServer(o.InProcess))
 	} else {

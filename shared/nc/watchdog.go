@@ -1,10 +1,12 @@
 package nc
 
 import (
+	"context"
 	"net"
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/internal/hostdial"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
@@ -16,11 +18,14 @@ const (
 )
 
 // watchedDialer makes the library's connections, and keeps the latest one for watchServer.
-type watchedDialer struct{ latest atomic.Pointer[watchedConn] }
+type watchedDialer struct {
+	hosts  hostdial.Dialer
+	latest atomic.Pointer[watchedConn] // nil until a dial has succeeded
+}
 
 // Dial implements nats.CustomDialer.
 func (d *watchedDialer) Dial(network, address string) (net.Conn, error) {
-	conn, err := (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout}}).Dial(network, address)
+	conn, err := d.hosts.DialContext(context.Background(), network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +60,11 @@ func (b *Bus) watchServer(dialer *watchedDialer) {
 			return
 		case <-ticker.C:
 		}
-		conn := dialer.latest.Load()
-		if b.Connected() && !conn.hasRead.Swap(false) && b.ignoresPing(conn) {
+		if !b.Connected() {
+			continue
+		}
+		conn := dialer.latest.Load() // not nil, because the dial precedes Connected
+		if !conn.hasRead.Swap(false) && b.ignoresPing(conn) {
 			b.log.Warn("bus server is silent: reconnecting", "server", conn.RemoteAddr().String())
 			_ = conn.Close()
 		}

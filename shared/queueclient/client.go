@@ -11,14 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/internal/hostdial"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -158,7 +157,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
 	return &http.Client{Transport: &http.Transport{
 		Protocols:   &protocols,
-		DialContext: (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}}).DialContext,
+		DialContext: (&hostdial.Dialer{Timeout: dialTimeout}).DialContext,
 		// Cloned because the transport modifies it for HTTP/2.
 		TLSClientConfig:     tlsConfig.Clone(),
 		TLSHandshakeTimeout: handshakeTimeout,
