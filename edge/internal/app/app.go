@@ -381,6 +381,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	departed := deadpeer.NewDeparted()
 	a.functions.OnDeparted = departed.Add
+	a.functions.OnReady = departed.Remove
 	backgroundTasks.Go(func() error { departed.Run(backgroundCtx, a.log); return nil })
 	defer a.subscribeAll()()
 	backgroundTasks.Go(func() error { return a.tableFollower.Run(backgroundCtx) })

@@ -9,7 +9,7 @@ import (
 )
 
 // findConnections adds the descriptors that are connected to any of replicas to found.
-func findConnections(replicas map[netip.AddrPort]bool, found map[int]netip.AddrPort) error {
+func findConnections(replicas replicaSet, found map[int]watchedConn) error {
 	if len(replicas) == 0 {
 		return nil
 	}
@@ -20,11 +20,33 @@ func findConnections(replicas map[netip.AddrPort]bool, found map[int]netip.AddrP
 	defer table.Close()
 	size, err := table.Size()
 	for fd := range size {
-		if peer := peerOf(fd); replicas[peer] || replicas[netip.AddrPortFrom(peer.Addr(), 0)] {
-			found[fd] = peer
+		if peer := peerOf(fd); replicas.contains(peer) && found[fd].peer != peer {
+			found[fd] = watchedConn{peer: peer, restoreKeepAlive: saveKeepAlive(fd)}
 		}
 	}
 	return err
+}
+
+// saveKeepAlive returns a function that restores a socket's current keep-alive settings.
+func saveKeepAlive(fd int) (restore func()) {
+	options := []struct{ level, name, value int }{
+		{level: unix.IPPROTO_TCP, name: unix.TCP_KEEPCNT},
+		{level: unix.IPPROTO_TCP, name: unix.TCP_KEEPINTVL},
+		{level: unix.IPPROTO_TCP, name: unix.TCP_KEEPIDLE},
+		{level: unix.SOL_SOCKET, name: unix.SO_KEEPALIVE},
+	}
+	for i, option := range options {
+		value, err := unix.GetsockoptInt(fd, option.level, option.name)
+		if err != nil { // closed, or not TCP
+			return func() {}
+		}
+		options[i].value = value
+	}
+	return func() {
+		for _, option := range options {
+			_ = unix.SetsockoptInt(fd, option.level, option.name, option.value) // fails only if it has just been closed
+		}
+	}
 }
 
 // peerOf returns the remote address of a socket, or zero.

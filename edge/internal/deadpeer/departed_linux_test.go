@@ -3,9 +3,13 @@ package deadpeer
 import (
 	"io"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/socket"
@@ -45,4 +49,37 @@ func TestRemovedReplicaKeepsConnectionsOnlyWhileAlive(t *testing.T) {
 			t.Errorf("the connection was aborted: %v", err)
 		}
 	})
+}
+
+func TestRecoveredReplicaGetsItsUsualTimeoutBack(t *testing.T) {
+	t.Parallel()
+	departed := NewDeparted()
+	go departed.Run(t.Context(), slog.New(slog.DiscardHandler))
+	e, _, server := paths["TCP port"].open(t)
+	e.Functions.OnDeparted = departed.Add
+	e.Functions.OnReady = departed.Remove
+	conns := map[int]watchedConn{}
+	must(t, findConnections(replicaSet{netip.MustParseAddrPort(server.socket.LocalAddr().String()): true}, conns))
+	keepAliveIdle := func() (seconds int) {
+		for fd := range conns {
+			seconds, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE)
+		}
+		return seconds
+	}
+	setState := func(state wire.ReplicaState) {
+		e.Record = proto.CloneOf(e.Record)
+		e.Record.Version.Seq++
+		e.Record.Replicas[0].State = state
+		f, _ := e.Functions.Get("app")
+		e.Functions.Apply(e.Record, f.Spec())
+	}
+	setState(wire.ReplicaState_REPLICA_STATE_STARTING)
+	testkit.Eventually(t, time.Minute, "the connection is watched", func() bool { return keepAliveIdle() == 1 })
+	setState(wire.ReplicaState_REPLICA_STATE_READY)
+	testkit.Eventually(t, time.Minute, "the watch ends", func() bool { return keepAliveIdle() == 15 })
+	server.die(t)
+	<-time.After(socket.SilenceTimeout + 2*socket.CheckInterval)
+	if e.LoadTracker.ActiveCount() != 1 {
+		t.Error("a short silence ended the connection")
+	}
 }

@@ -12,6 +12,6 @@ import (
 // run leaves dead peers to the kernel.
 func run(context.Context, *slog.Logger, time.Duration, time.Duration) error { return nil }
 
-func findConnections(map[netip.AddrPort]bool, map[int]netip.AddrPort) error { return nil }
+func findConnections(replicaSet, map[int]watchedConn) error { return nil }
 
 func peerOf(int) netip.AddrPort { return netip.AddrPort{} }

@@ -326,6 +326,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	f.replicaStates = newStates
 	f.snapshot.Store(newSnapshot) // after removed replicas were made unusable; see DrainingReplicas
 	f.set.reportDeparted(oldSnapshot.replicas, newSnapshot.replicas)
+	f.set.reportReady(oldSnapshot.replicas, newSnapshot.replicas)
 	if !f.TakesNested() {
 		f.releasePaces = nil
 	}

@@ -36,6 +36,8 @@ type Set struct {
 	// OnDeparted, if not nil, is called when a replica with open calls is removed or stops being ready. The port is 0 if
 	// the replica has the address to itself. It must not block. Set it before the first Apply.
 	OnDeparted func(netip.AddrPort) `json:"-"`
+	// OnReady is like OnDeparted, for a replica that becomes ready, with or without open calls.
+	OnReady func(netip.AddrPort) `json:"-"`
 	// IsOwnAddress, if not nil, reports whether an address belongs to SlimFaas, so that no edge port may lead to it. Set
 	// it before the first Apply.
 	IsOwnAddress func(host string, port int) bool `json:"-"`
