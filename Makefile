@@ -22,7 +22,7 @@ root     := "$(CURDIR)"
 
 include deploy/targets.mk .tools/targets.mk
 include integration/targets.mk $(addprefix integration/,$(addsuffix /targets.mk,bench web compose kube transparency))
-include deploy/release/targets.mk site/targets.mk
+include deploy/release/targets.mk .tools/site/targets.mk
 
 .PHONY: run build install test test-race test-long lint generate up down help help-all FORCE
 run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] STATE=dir

@@ -1,7 +1,7 @@
 # Builds the manual's site for pull requests that change it. A manual run also publishes it on GitHub Pages.
 name: site
 on:
-  pull_request: {paths: ["*.md", "docs/**", "site/**"]}
+  pull_request: {paths: ["*.md", "docs/**", ".tools/site/**"]}
   workflow_dispatch:
 permissions: {contents: read}
 jobs:

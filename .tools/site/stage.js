@@ -5,7 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { read, repository, root, sections, sitePath } from "./layout.js";
 
-const pagesDir = path.join(root, "site/pages");
+const pagesDir = path.join(root, ".tools/site/pages");
 const pages = ["README.md", "docs/README.md", ...sections.flatMap((s) => s.pages.map((page) => page.file))];
 const unsearchable = "---\nsearch: false\n---\n\n";
 
@@ -87,5 +87,5 @@ pages.forEach(stagePage);
 write("public/openapi.json", read("docs/reference/openapi.json"));
 write("reference/openapi.md", "---\ntitle: OpenAPI document\nlayout: page\n---\n\n<OpenApi />\n");
 for (const file of ["swagger-ui-bundle.js", "swagger-ui-bundle.js.LICENSE.txt", "swagger-ui.css"]) {
-  write(`public/${file}`, read(`site/node_modules/swagger-ui-dist/${file}`));
+  write(`public/${file}`, read(`.tools/site/node_modules/swagger-ui-dist/${file}`));
 }

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 
-export const root = fileURLToPath(new URL("..", import.meta.url));
+export const root = fileURLToPath(new URL("../..", import.meta.url));
 export const outDir = path.join(root, "bin/site");
 export const base = process.env.SITE_BASE || "/";
 export const repository = "https://github.com/slimfaas/slimfaas";
