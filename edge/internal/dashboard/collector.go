@@ -211,6 +211,7 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
+	row.Unreachable = record.GetUnreachable()
 	row.TCPOnly = f.IsTCPOnly()
 	if row.TCPOnly {
 		row.Ports = portview.Join(portview.FromGrants(record.GetPorts()))

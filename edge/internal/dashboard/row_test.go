@@ -34,3 +34,11 @@ func TestSnapshotTranslatesReasonOfOlderScaler(t *testing.T) {
 		t.Errorf("Reason = %q, want no recent calls", got)
 	}
 }
+
+func TestSnapshotSaysWhyFunctionIsUnreachable(t *testing.T) {
+	t.Parallel()
+	collector := newCollector(&wire.FunctionRecord{Name: "db", Unreachable: "it is remote"})
+	if got := collector.Collect(time.Now()).Functions[0].Unreachable; got != "it is remote" {
+		t.Errorf("Unreachable = %q, want it is remote", got)
+	}
+}

@@ -41,6 +41,8 @@ type FunctionRow struct {
 	TCPOnly bool `json:"TCPOnly,omitempty"`
 	// Ports lists the ports of such a function.
 	Ports string `json:"Ports,omitempty"`
+	// Unreachable says why edges cannot call the function, or is empty. Such a function has no URL either.
+	Unreachable string `json:"Unreachable,omitempty"`
 	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
 	SleepsAtUnixMs int64 `json:"SleepsAt,omitempty"`

@@ -68,7 +68,7 @@ schemas:
       Address: &address Where users reach the function.
       Ports: &edgePorts The function's own ports on the edges (`SlimFaas/Listen` and Kubernetes Services).
       TCPOnly: &tcpOnly True if the function has only TCP ports, and therefore no HTTP routes.
-      Unreachable: Why edges cannot call the function, such as a database on a private Docker network.
+      Unreachable: &unreachable Why edges cannot call the function, such as a database on a private Docker network.
   EdgePort:
     go: shared/portview.Port
     text: A port on the edges whose traffic goes to one function.
@@ -556,6 +556,7 @@ schemas:
       Connections: *tcpConnections
       TCPOnly: *tcpOnly
       Ports: The ports of a function that has only TCP ports, as text.
+      Unreachable: *unreachable
       Calls: Finished calls per second.
       Errors: Failed calls per second.
       Queued: The number of async calls that are waiting for their first attempt or a retry.

@@ -189,8 +189,8 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
   const row = (f) => html`
     <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
-      address=${f.TCPOnly ? "" : addressOf(f.Name, hosts.get(f.Name), system)} issue=${issueOf(f, issues)}
-      now=${now} range=${range} system=${system}
+      address=${f.TCPOnly || f.Unreachable ? "" : addressOf(f.Name, hosts.get(f.Name), system)}
+      issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
   `;
   return html`
