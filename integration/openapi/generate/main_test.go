@@ -32,8 +32,11 @@ func TestMismatchesBetweenCodeAndDescriptionsFailGeneration(t *testing.T) {
 			d.Schemas["CallStatus"].Fields["Gone"] = "Removed."
 		},
 		"type shared/data.TableUsage has no description": func(d *descriptions) { delete(d.Schemas, "TableUsage") },
-		"query parameter tail has no description":        func(d *descriptions) { delete(d.Parameters, "tail") },
-		"header ETag has no description":                 func(d *descriptions) { delete(d.Headers, "ETag") },
+		"query parameter tail has no description": func(d *descriptions) {
+			delete(d.Parameters, "tail")
+			delete(d.Parameters, "messageTail")
+		},
+		"header ETag has no description": func(d *descriptions) { delete(d.Headers, "ETag") },
 		// The code spells this type without its prefix.
 		"problem type uri-too-long has no description": func(d *descriptions) { delete(d.Problems, "uri-too-long") },
 		"problem type gone is described, but the code does not use it": func(d *descriptions) {
