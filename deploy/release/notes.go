@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -51,7 +50,7 @@ func latestChanges(upgradeGuide string) (previousRelease, changes string, err er
 	_, rows, _ := strings.Cut(upgradeGuide, stepsHeader)
 	firstCell, _, found := strings.Cut(rows, " | ")
 	if !found {
-		return "", "", errors.New("docs/operations/upgrade.md has no table that begins with:\n" + stepsHeader)
+		return "", "", fmt.Errorf("docs/operations/upgrade.md has no table that begins with %q", stepsHeader)
 	}
 	var table strings.Builder
 	for row := range strings.Lines(rows) {
