@@ -60,7 +60,10 @@ func (c *cluster) addVoters(nodes ...int) {
 				c.t.Fatalf("%s stops with %v", c.nodes[i].Name(), err)
 			default:
 			}
-			return c.nodes[i].AppliedIndex() >= c.nodes[c.waitForLeader()].AppliedIndex()
+			// After an election, the last entry is a barrier, which advances only the leader's AppliedIndex.
+			leader := c.nodes[c.waitForLeader()]
+			return c.nodes[i].raft.AppliedIndex() >= leader.AppliedIndex() &&
+				c.nodes[i].AppliedIndex() >= leader.store.AppliedIndex()
 		})
 		c.changeMembership("promotion", func(leader *Node, version uint64) error {
 			return leader.Promote(c.t.Context(), c.configs[i].Name, version)
