@@ -62,7 +62,7 @@ func TestWakeGroupSleepsDespiteItsOwnConnections(t *testing.T) {
 // Set a reaches its Redis through an edge port, and set b directly.
 func TestWakeGroupsWithBullMQ(t *testing.T) {
 	if !isFullRun() {
-		t.Skip("set SLIMFAAS_FULL=1")
+		t.Skip("it installs BullMQ from npm; make e2e-install runs it")
 	}
 	requirePrograms(t, "node", "npm", "redis-server")
 	const set = `

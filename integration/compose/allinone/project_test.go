@@ -25,7 +25,7 @@ services:
 func skipUnlessFull(t *testing.T) {
 	t.Helper()
 	if os.Getenv("SLIMFAAS_FULL") == "" {
-		t.Skip("runs in make e2e-compose-full")
+		t.Skip("too slow for the short suite; make e2e-compose-full runs it")
 	}
 }
 

@@ -53,7 +53,7 @@ func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
 
 // Among failing calls and across changes of the leader, each key keeps its order and attempts keep their distance.
 func TestSimulatedOrderAndRate(t *testing.T) {
-	testkit.SkipUnderRace(t)
+	testkit.SkipUnderRace(t) // the detector makes the simulation too slow
 	t.Parallel()
 	seeds := uint64(40)
 	if os.Getenv("SLIMFAAS_FULL") == "1" {
