@@ -62,12 +62,12 @@ func (a *app) serve(ctx context.Context, l net.Listener) {
 	grpcConns := &connQueue{Listener: l, conns: make(chan net.Conn), done: ctx.Done()}
 	go grpcServer.Serve(grpcConns)
 	for {
-		conn, err := l.Accept()
+		accepted, err := l.Accept()
 		if err != nil {
 			return
 		}
-		limitBuffer(conn)
-		_ = conn.(*net.TCPConn).SetKeepAlive(false)
+		conn := limitBuffers(accepted)
+		_ = conn.SetKeepAlive(false)
 		a.users.Delete(conn.RemoteAddr().String())
 		go func() {
 			r := bufio.NewReader(conn)
@@ -215,7 +215,7 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%s", code, http.StatusText(code), joinLines(header))
 	if p.Freeze > 0 {
 		_, _ = r.Peek(1) // acknowledges the header, whose retransmissions would be signs of life
-		thaw := freeze(conn.(*net.TCPConn))
+		thaw := freeze(conn.(limitedConn))
 		notify.Sleep(ctx, p.Freeze)
 		thaw()
 	}

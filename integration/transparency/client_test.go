@@ -108,7 +108,7 @@ func (c *client) scheme() string {
 func (c *client) dial() (net.Conn, error) {
 	conn, err := (&net.Dialer{KeepAlive: -1}).DialContext(c.ctx, "tcp", c.address)
 	if err == nil {
-		limitBuffer(conn)
+		conn = limitBuffers(conn)
 		context.AfterFunc(c.ctx, func() { conn.Close() })
 	}
 	return conn, err
@@ -224,7 +224,7 @@ func (c *client) doHTTP1(ctx context.Context, r request, seen observation) error
 		return flow{}.receive(ctx, bodyReader(conn.reader, response[1:], seen, "response"), seen, "response")
 	}
 	if r.freeze > 0 {
-		thaw := freeze(conn.Conn.(*net.TCPConn))
+		thaw := freeze(conn.Conn.(limitedConn))
 		notify.Sleep(ctx, r.freeze)
 		thaw()
 	}

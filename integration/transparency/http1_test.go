@@ -8,9 +8,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Both ends speak HTTP/1.1 themselves, because net/http changes the spelling of names and adds and hides fields.
@@ -128,21 +125,3 @@ func exactly(r io.Reader, length int) io.Reader {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
-
-// limitBuffer keeps the kernel from absorbing a body that nobody reads.
-func limitBuffer(conn net.Conn) {
-	_ = conn.(*net.TCPConn).SetReadBuffer(256 << 10)
-	_ = conn.(*net.TCPConn).SetWriteBuffer(256 << 10)
-}
-
-// freeze makes one of the suite's own sockets drop all that it receives, like a host that has lost power.
-func freeze(socket syscall.Conn) (thaw func()) {
-	raw, _ := socket.SyscallConn()
-	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
-	})
-	return func() {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) })
-	}
-}
