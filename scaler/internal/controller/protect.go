@@ -3,6 +3,7 @@ package controller
 import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // preventScaleDown overrides any decision that would lower the replica count of a workload that must not be
@@ -17,5 +18,10 @@ func (st *functionState) preventScaleDown(f *workload.Function, currentReplicas 
 	if d.Replicas < currentReplicas {
 		d.Replicas, d.Kind = currentReplicas, decide.NoChange
 		d.Reason, d.WhatWouldChangeIt = f.NoScaleDownReason, "scales down once the workload's configuration allows it"
+	}
+	// Clients count down to the sleep of a function that has this reason.
+	if d.Reason == function.ReasonIdle && d.Replicas > f.Spec.ReplicasMin {
+		d.Reason = f.NoScaleDownReason
+		d.WhatWouldChangeIt = "stays awake until the workload's configuration allows a scale-down"
 	}
 }

@@ -29,6 +29,9 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(time.Second)
+					if record := fx.lastRecord("db"); record.GetIdle() {
+						t.Errorf("announced as about to sleep: %v", record)
+					}
 					if name == "operator" {
 						fx.setOverride("db", 0, time.Hour)
 					}

@@ -315,6 +315,8 @@ func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idl
 	case "":
 		return fmt.Sprintf("%s at %s unless it is called",
 			outcome, need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339))
+	case causeKeepAwake:
+		return "stays awake until `slimfaas wake-all --undo`"
 	case causeOpenConnection:
 		return fmt.Sprintf("%s %s after the last connection closes; close the client, "+
 			"or set %s to close idle connections", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)

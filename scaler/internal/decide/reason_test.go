@@ -23,6 +23,13 @@ func TestReasonAndNextStep(t *testing.T) {
 			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.Spec.ReplicasMin = 1, 1, 1 },
 			"calls are in progress", "stays at its minimum replica count of 1 (SlimFaas/ReplicasMin)",
 		},
+		"kept awake": {
+			func(f *decide.Function) {
+				f.RequestedReplicas = 1
+				f.KeepAwakeStage = decide.WakeAfterDependencies
+			},
+			"an operator keeps every function awake (slimfaas wake-all)", "stays awake until `slimfaas wake-all --undo`",
+		},
 		"only a stream is open": {
 			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 1, 1, 1 },
 			"an open stream or WebSocket keeps it awake",
