@@ -40,6 +40,7 @@ func TestDoctorOutput(t *testing.T) {
 		{"incomplete", "doctor", withChecks(disk)},
 		{"older edge", "doctor", `{"Version":"edge v0.1.0 go1 linux/amd64","Troubles":[` + crash + `]}`},
 		{"many of one kind", "doctor", withChecks(withCrashes(12))},
+		{"no reason", "doctor", withChecks(strings.Replace(noKeys, "Anyone can wake functions.", "", 1))},
 	} {
 		edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, c.response)

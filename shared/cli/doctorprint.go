@@ -64,9 +64,11 @@ func (c doctorCheck) printProblems(out io.Writer, root *cobra.Command) {
 			continue
 		}
 		printedByKind[p.Kind]++
-		fmt.Fprintf(out, "\n%s: %s [%s]\n  %s\n  Next step: %s\n",
-			p.Severity, printable.Escape(p.Text), printable.Escape(p.Kind),
-			printable.Escape(p.Reason), withProgramName(root, printable.Escape(p.Remedy)))
+		fmt.Fprintf(out, "\n%s: %s [%s]\n", p.Severity, printable.Escape(p.Text), printable.Escape(p.Kind))
+		if p.Reason != "" {
+			fmt.Fprintf(out, "  %s\n", printable.Escape(p.Reason))
+		}
+		fmt.Fprintf(out, "  Next step: %s\n", withProgramName(root, printable.Escape(p.Remedy)))
 	}
 	if omittedCount > 0 {
 		fmt.Fprintf(out, "\n%d more not shown for %s. Use --json to list all.\n", omittedCount, printable.Escape(c.Name))

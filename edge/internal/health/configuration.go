@@ -42,9 +42,11 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 			check.Summary = "no request of the scalers was denied"
 		}
 		for _, p := range scaler.Status.GetMissingPermissions() {
-			role, scope := "Role", "namespace "+p.GetNamespace()
+			role := "a Role in that namespace that is bound to the scaler"
+			scope := "namespace " + p.GetNamespace()
 			if p.GetNamespace() == "" {
-				role, scope = "ClusterRole", "all namespaces"
+				role = "the scaler's ClusterRole"
+				scope = "all namespaces"
 			}
 			text := fmt.Sprintf("The scaler was denied access to %s in %s.", p.GetResource(), scope)
 			if reported[text] {
@@ -53,7 +55,7 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 			reported[text] = true
 			check.Issues = append(check.Issues, Issue{
 				Kind: MissingPermission, Severity: Warning, Text: text, Reason: formatDetail("As a result, ", p.GetImpact()),
-				Remedy: fmt.Sprintf("Add this rule to the scaler's %s: %s", role, p.GetRule()),
+				Remedy: fmt.Sprintf("Add this rule to %s: %s", role, p.GetRule()),
 			})
 		}
 	}

@@ -89,6 +89,9 @@ func TestDiagnose(t *testing.T) {
 			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Resource: "pods", Rule: "{…}"}}
 			in.Processes = append(in.Processes, in.Processes[scalerIndex])
 		}, "missing-permission", "", "ClusterRole: {…}"},
+		"a namespace lacks a permission": {func(in *Installation) {
+			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Namespace: "shop"}}
+		}, "missing-permission", "", "a Role in that namespace"},
 		"unsafe and exposed": {withAccess(&wire.AccessSettings{
 			PublicData: true, OpenWorkers: true, UntrustedProxy: "10.0.0.9",
 		}), "public-data open-workers no-api-keys no-trusted-proxy", "", "from 10.0.0.9"},

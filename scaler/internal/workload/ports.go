@@ -121,12 +121,15 @@ func (p Port) Warning(reason string) string {
 }
 
 // warnAboutUnusedAllowLists adds a warning to each function that has SlimFaas/TcpAllowFrom but claims no TCP port.
-func warnAboutUnusedAllowLists(functions map[string]*Function) {
+func warnAboutUnusedAllowLists(functions map[string]*Function, routesServices bool) {
 	for name, f := range functions {
 		if len(f.Spec.TCPOptions) == 0 || slices.ContainsFunc(f.claimedPorts(), func(p Port) bool { return p.TCP }) {
 			continue
 		}
 		if warning := function.UnusedAllowFromWarning(f.Annotations); warning != "" {
+			if routesServices {
+				warning += " (keep it as it is if a Service with " + function.AnnotationTargetFunction + " will add the port)"
+			}
 			updated := *f
 			updated.Warnings = append(slices.Clip(f.Warnings), warning)
 			functions[name] = &updated

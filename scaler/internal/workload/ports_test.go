@@ -45,6 +45,7 @@ func TestPortRefusals(t *testing.T) {
 			[]int{80, 5432, 21000}, ""},
 		{workload{Annotations: annotations{listen: "80", function.AnnotationTCPAllowFrom: "10.0.0.0/8"}},
 			[]int{80}, "TcpAllowFrom has no effect"},
+		{workload{Annotations: annotations{function.AnnotationTCPAllowFrom: "namespace"}}, nil, "keep it as it is"},
 		{workload{
 			Annotations:  annotations{function.AnnotationTCPAllowFrom: "10.0.0.0/8"},
 			ServicePorts: services(service(21000, 22, true)),

@@ -215,7 +215,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	snapshot.qualifyDependencies()
 	snapshot.checkGroups()
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
-	warnAboutUnusedAllowLists(snapshot.Functions)
+	warnAboutUnusedAllowLists(snapshot.Functions, len(s.ServicePorts) > 0)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
 	return snapshot
 }

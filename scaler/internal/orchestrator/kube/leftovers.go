@@ -43,7 +43,7 @@ func (r *serviceRouting) leftoversOf(service objectName) (leftovers []*discovery
 // leadsToPods reports whether a Service without a selector has leftovers or a pod slice.
 func (r *serviceRouting) leadsToPods(s *routedService) bool {
 	for _, slice := range r.slicesByService[s.objectName] {
-		if isPodSlice(slice) || isManagedByKubernetes(slice) {
+		if isPodSlice(slice) || (isManagedByKubernetes(slice) && !r.isOwn(slice)) {
 			return s.refusal == ""
 		}
 	}

@@ -272,6 +272,9 @@ func (r *serviceRouting) describe(o *workloadObject) (ports []orchestrator.Servi
 		if sliceError != "" {
 			warnings = append(warnings, "Service "+s.name+" cannot be pointed at the edges: "+sliceError)
 		}
+		if status := r.statuses[s.objectName]; status.isClosed {
+			warnings = append(warnings, "Service "+s.name+" "+status.problem)
+		}
 		for i := range s.ports {
 			p := &s.ports[i]
 			address := fmt.Sprintf("%s:%d", s.name, p.Port)

@@ -184,8 +184,8 @@ func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
 			"Services in this namespace are not routed through the edges")
 		failure.reason = fmt.Sprintf("the scaler has no permission to write EndpointSlices in namespace %[1]s; "+
 			"with Helm, add %[1]s to routedServices.namespaces or bind the ClusterRole slimfaas-services.%[2]s there; "+
-			"with kustomize, run: kubectl create rolebinding "+
-			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler",
+			"with kustomize, run `kubectl create rolebinding "+
+			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler`",
 			namespace, d.ownNamespace)
 	case isDeniedByRBAC(err, resourceEndpoints):
 		failure.deniedResource = resourceEndpoints

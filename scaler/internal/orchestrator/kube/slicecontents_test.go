@@ -199,6 +199,17 @@ func TestRepeatedHandoverUsesCurrentPodsAndOverride(t *testing.T) {
 	}
 }
 
+func TestServiceClosedByHandoverIsExplainedAsClosed(t *testing.T) {
+	t.Parallel()
+	f := newServedFixture()
+	f.requireKey("true")
+	f.routing.handover = &hold.Handover{Since: 1}
+	f.routing.statuses = map[objectName]serviceStatus{{"ns", "shop"}: f.expectSteps(t, "")}
+	if w := f.workload(); w.IsBypassed || !strings.Contains(fmt.Sprint(w.DriverWarnings), "Service shop stays closed") {
+		t.Errorf("workload %+v", w)
+	}
+}
+
 func TestUnopenedPortDoesNotKeepOtherPortsBypassed(t *testing.T) {
 	t.Parallel()
 	f := newRoutingFixture(21001)
