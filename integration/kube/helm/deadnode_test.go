@@ -45,6 +45,10 @@ func TestMultiNodeDeadNode(t *testing.T) {
 		t.Skip("needs three nodes: make e2e-kube-nodes")
 	}
 	d := &deadNodeTest{operator: newOperator(t)}
+	for _, node := range []string{"node2", "node3"} {
+		// Otherwise a connection that reuses the source port of a failed one follows it to the dead node.
+		d.runOnNode(node, d.findBlock(servicesPage, "nf_conntrack_tcp_timeout_syn_sent"))
+	}
 	traefikURL := d.installTraefik(onControlPlane)
 	d.tls = &tls.Config{ServerName: edgeHost, RootCAs: d.installProduction(fmt.Sprintf(
 		"{edge: {affinity: %s}, scaler: {affinity: %s}}",
@@ -100,12 +104,17 @@ func (d *deadNodeTest) timeColdStart(edge *edgeClient, function int) time.Durati
 	return time.Since(startedAt).Round(100 * time.Millisecond)
 }
 
+// runOnNode runs a script without single quotes in the network namespace of a worker.
+func (d *deadNodeTest) runOnNode(node, script string) {
+	d.runShell(fmt.Sprintf(`read pid _ <"$E2E_CLUSTER_DIR/pid/%s"
+		nsenter -n -t $pid sh -ec '%s'`, node, script))
+}
+
 // dropPackets cuts a node off. Its processes keep running, and nothing tells its peers.
 func (d *deadNodeTest) dropPackets(node string) (restore func()) {
 	change := func(action string) {
-		d.runShell(fmt.Sprintf(`read pid _ <"$E2E_CLUSTER_DIR/pid/%s"
-			nsenter -n -t $pid iptables -w -t raw %[2]s PREROUTING -i eth0 -j DROP
-			nsenter -n -t $pid iptables -w -t mangle %[2]s POSTROUTING -o eth0 -j DROP`, node, action))
+		d.runOnNode(node, fmt.Sprintf(`iptables -w -t raw %[1]s PREROUTING -i eth0 -j DROP
+			iptables -w -t mangle %[1]s POSTROUTING -o eth0 -j DROP`, action))
 	}
 	change("-I")
 	return sync.OnceFunc(func() { change("-D") })
