@@ -312,6 +312,8 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 // uninstallOverlay deletes an installation and waits until its namespace is gone.
 func uninstallOverlay(t *testing.T, path string) {
 	t.Helper()
+	// If an edge is left, Kubernetes checks the namespace again only after half of its grace period, or 136 s.
+	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s", "-l", "app=slimfaas", "--cascade=foreground")
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 

@@ -170,6 +170,8 @@ func newOperator(t *testing.T) *operator {
 			t.Log(out, err)
 		}
 		op.runShell("helm uninstall slimfaas -n slimfaas-system --no-hooks --ignore-not-found")
+		// If an edge is left, Kubernetes checks the namespace again only after half of its grace period, or 136 s.
+		op.waitForText(kubectlSystem+"delete pods --all --now", "No resources found")
 		op.runShell("kubectl delete namespace slimfaas-system shop blog --ignore-not-found --wait=false")
 	})
 	return op
