@@ -29,11 +29,12 @@ import (
 )
 
 // Connection settings. With its defaults, the NATS library would stop reconnecting after 60 attempts.
-// Its pings notice a server that sends but does not read; watchServer notices a silent one.
+// Its pings are a last resort, and each wakes both programs: watchServer notices a silent server, and a server that
+// reads nothing from a client closes the connection after its own pings.
 const (
 	reconnectWait       = 250 * time.Millisecond
 	reconnectJitter     = 100 * time.Millisecond
-	pingInterval        = 5 * time.Second
+	pingInterval        = time.Minute
 	maxPingsOutstanding = 2
 	dialTimeout         = time.Second
 	// maxPendingMessages and maxPendingBytes limit the backlog of one subscription. Further messages are

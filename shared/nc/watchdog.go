@@ -73,9 +73,16 @@ func (b *Bus) watchServer(dialer *watchedDialer) {
 
 // ignoresPing pings the server, and reports whether no input follows in time.
 func (b *Bus) ignoresPing(conn *watchedConn) bool {
-	go func() { _ = b.conn.FlushTimeout(flushTimeout) }() // may wait for a blocked write
+	pong := make(chan struct{})
+	go func() {
+		if b.conn.FlushTimeout(flushTimeout) == nil { // may wait for a blocked write
+			close(pong)
+		}
+	}()
 	for range pongChecks {
 		select {
+		case <-pong: // spares an idle program the timer's wakeup
+			return false
 		case <-b.closed:
 			return false
 		case <-time.After(pongCheckInterval):

@@ -52,9 +52,12 @@ const (
 	dialTimeout      = time.Second
 	handshakeTimeout = 2 * time.Second
 	// A connection that is silent for pingIdleTime is pinged, and closed if there is no response within
-	// pingTimeout. Streams to a suspended node therefore fail within 2.5 s.
-	pingIdleTime = time.Second
-	pingTimeout  = 1500 * time.Millisecond
+	// pingTimeout. Streams to a suspended node therefore fail within 2.5 s. The margin in pingIdleTime
+	// lets the response to a heartbeat arrive first, so that a connection with heartbeats needs no pings.
+	pingIdleTime = wire.HeartbeatInterval + 100*time.Millisecond
+	pingTimeout  = 2500*time.Millisecond - pingIdleTime
+	// writeTimeout closes a connection that accepts no data.
+	writeTimeout = 1500 * time.Millisecond
 	// idleTimeout closes a connection without requests. An open connection is not free: its pings use CPU
 	// time in both the client and the queue node.
 	idleTimeout = 10 * time.Second
@@ -86,7 +89,7 @@ type Options struct {
 type Client struct {
 	options        Options
 	rpcHTTP        *http.Client    // short RPCs; each of the four clients has its own connections
-	streamHTTP     *http.Client    // delivery streams and reads of the function table
+	streamHTTP     *http.Client    // delivery streams, and reads of the function table and the reserved hosts
 	bodyHTTP       *http.Client    // stored bodies, files and logs
 	dataHTTP       *http.Client    // reads of the data API
 	lifetimeCtx    context.Context // canceled by Close
@@ -113,7 +116,7 @@ type node struct {
 	payloads         wireconnect.QueueServiceClient // stored request bodies of async calls
 	table            wireconnect.TableServiceClient // the function table
 	jobs             wireconnect.JobServiceClient
-	hosts            wireconnect.HostServiceClient
+	hosts            wireconnect.HostServiceClient // its long poll would keep rpcHTTP open and pinging
 	workers          wireconnect.WorkerServiceClient
 	logs             wireconnect.LogServiceClient
 	operatorRequests wireconnect.AskServiceClient
@@ -166,7 +169,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout:  pingIdleTime,
 			PingTimeout:      pingTimeout,
-			WriteByteTimeout: pingTimeout,
+			WriteByteTimeout: writeTimeout,
 		},
 	}}
 }
@@ -229,7 +232,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
-		hosts:            wireconnect.NewHostServiceClient(rpcHTTP, url, options...),
+		hosts:            wireconnect.NewHostServiceClient(streamHTTP, url, options...),
 		workers:          wireconnect.NewWorkerServiceClient(rpcHTTP, url, options...),
 		logs:             wireconnect.NewLogServiceClient(bodyHTTP, url, options...),
 		operatorRequests: wireconnect.NewAskServiceClient(rpcHTTP, url, options...),

@@ -3,6 +3,7 @@ package queueclient
 import (
 	"context"
 	"errors"
+	"net/http/httptrace"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -210,5 +211,29 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 	}
 	if pages != 2 {
 		t.Errorf("%d pages from an address", pages)
+	}
+}
+
+// On any other connection, the long poll would cost an idle edge and the queue's leader a ping every second.
+func TestWatchHostsSharesTheDeliveryConnection(t *testing.T) {
+	t.Parallel()
+	client := newCluster(t, 1).newClient(t)
+	var lastAddress atomic.Value
+	ctx := httptrace.WithClientTrace(timeoutCtx(t, 30*time.Second), &httptrace.ClientTrace{
+		GotConn: func(info httptrace.GotConnInfo) { lastAddress.Store(info.Conn.LocalAddr().String()) },
+	})
+	s, _, err := client.Deliver(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.CloseResponse() })
+	_ = s.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0"}}})
+	if _, err := s.Receive(); err != nil {
+		t.Fatal(err)
+	}
+	want := lastAddress.Swap("none")
+	_, _ = client.WatchHosts(ctx, &wire.WatchHostsRequest{}) // the fake node has no such service
+	if got := lastAddress.Load(); got != want {
+		t.Errorf("WatchHosts used the connection from %v, want that from %v", got, want)
 	}
 }
