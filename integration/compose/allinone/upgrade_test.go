@@ -62,7 +62,7 @@ func TestUpgradeKeepsNamesAndStoredCalls(t *testing.T) {
 
 // Both releases run at the same time, each with 20 sleeping functions, so that other load affects them alike.
 func TestUpgradeAddsNoIdleCPU(t *testing.T) {
-	const window, tolerance = 2 * time.Minute, 1.1
+	const window = 2 * time.Minute
 	images := map[string]string{"older": buildOlderImage(t), "current": allInOneImage}
 	for name, image := range images {
 		startContainer(t, name, "-v", engineSocket()+":/var/run/docker.sock", "-e", "SCALER_NAMESPACES="+name, image)
@@ -83,7 +83,7 @@ func TestUpgradeAddsNoIdleCPU(t *testing.T) {
 		used[name] = total - used[name]
 	}
 	t.Logf("figure idle CPU time in %v: %v", window, used)
-	if used["current"].Seconds() > tolerance*used["older"].Seconds() {
+	if used["current"] > used["older"] {
 		t.Error("the idle container uses more CPU than that of the older release")
 	}
 }

@@ -116,7 +116,7 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	}
 	syncTicker := time.NewTicker(fullSyncInterval)
 	defer syncTicker.Stop()
-	saveTicker := time.NewTicker(saveInterval)
+	saveTicker := notify.NewTicker(saveInterval)
 	defer saveTicker.Stop()
 	for {
 		select {
@@ -406,8 +406,11 @@ func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConn
 	for i := range list {
 		id := list[i].ID
 		listed[id] = true
-		if w := d.workloadByContainer[id]; isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) ||
-			!w.containers[id].matchesListing(&list[i]) {
+		w := d.workloadByContainer[id]
+		if w == nil && !isFirstSyncOfConnection && !inNamespace(list[i].Labels, d.opts.Namespace) {
+			continue // it belongs to another installation, and labels never change
+		}
+		if isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) || !w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}
 	}

@@ -23,6 +23,10 @@ func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 		}, false, []string{"shop"}},
 		"renamed":  {func(e *listEntry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
 		"replaced": {func(e *listEntry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
+		"replaced in another namespace": {func(e *listEntry, _ *containerInfo) {
+			e.ID = "other"
+			e.Labels = map[string]string{labelNamespace: "staging"}
+		}, false, []string{"shop"}},
 		"left its network": {func(e *listEntry, _ *containerInfo) {
 			clear(e.NetworkSettings.Networks)
 		}, false, []string{"shop"}},

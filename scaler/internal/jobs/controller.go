@@ -26,7 +26,7 @@ const (
 	pollInterval = time.Second
 	// idlePollInterval replaces pollInterval while there are no jobs or runs, since the queue then accepts no
 	// runs.
-	idlePollInterval = 5 * time.Second
+	idlePollInterval = 30 * time.Second
 	// epochWaitInterval is how often a new leader checks whether it has an epoch yet.
 	epochWaitInterval = 100 * time.Millisecond
 	// requestTimeout bounds one request to the queue or to the orchestrator.
