@@ -181,6 +181,32 @@ func testWakeLatency(t *testing.T, s *stack) {
 		})
 	}
 	t.Run("stubborn", func(t *testing.T) { testWakeDuringSlowStop(t, s) })
+	t.Run("grace period", func(t *testing.T) { testWakeKeepsGracePeriod(t, s) })
+}
+
+// testWakeKeepsGracePeriod calls a function that uses its whole grace period, like a database that saves its data.
+func testWakeKeepsGracePeriod(t *testing.T, s *stack) {
+	id := s.createFunction(t, "saving", func(c *containerSpec) {
+		c.StopSignal = "SIGWINCH"
+		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
+		c.Labels["SlimFaas/StopTimeoutSeconds"] = "4"
+	})
+	waitUntilDiscovered(t, "saving")
+	stopped := s.socket.nextRequestTime(id, "stop")
+	if err := callHello("saving"); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case stoppedAt := <-stopped:
+		if err := callHello("saving"); err != nil {
+			t.Fatal(err)
+		}
+		if elapsed := time.Since(stoppedAt); elapsed < 4*time.Second {
+			t.Errorf("it responded %v after its stop began, before its grace period had ended", elapsed)
+		}
+	case <-time.After(waitTimeout):
+		t.Fatal("it was not stopped")
+	}
 }
 
 // testWakeDuringSlowStop uses a function that ignores its stop signal, as many do when they run as PID 1. The

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
@@ -94,6 +95,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
 		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
+		NeedsGracePeriod: needsGracePeriod(c),
 	}
 	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
@@ -158,6 +160,14 @@ func stopTimeoutOf(c *container.Config) time.Duration {
 		return time.Duration(max(*c.StopTimeout, 0)) * time.Second
 	}
 	return defaultStopTimeout
+}
+
+// needsGracePeriod reports whether a container has a grace period of its own, or can write to a volume or bind mount.
+func needsGracePeriod(c *container.InspectResponse) bool {
+	if _, found := stopTimeoutFromLabel(c.Config); found || c.Config.StopTimeout != nil {
+		return true
+	}
+	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
 }
 
 // choosePort uses SlimFaas/Port, or else the highest exposed or published TCP port, as SlimFaas for .NET

@@ -99,7 +99,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 		// flight, so it may be killed to restart sooner.
 		killAt := ctr.startRequestedAt.Add(earlyKillDelay)
 		engineKillsAt := ctr.actionStartedAt.Add(ctr.StopTimeout)
-		return Kill, killAt, ctr.action == Stop && ctr.shouldRun && !ctr.killSent &&
+		return Kill, killAt, ctr.action == Stop && ctr.shouldRun && !ctr.killSent && !ctr.NeedsGracePeriod &&
 			engineKillsAt.Sub(killAt) > minTimeSavedByKill
 	}
 	switch {

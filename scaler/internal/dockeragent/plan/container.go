@@ -47,12 +47,12 @@ type Container struct {
 	// WasReady means that the container has been ready since its last start, so it is a server rather than a
 	// task that runs to completion.
 	WasReady bool
-	// StopTimeout is how long the engine waits after the stop signal before it kills the container. If a
-	// stopping container is wanted again, the agent kills it before that time is up, to restart it sooner.
-	//
-	// It is 0 for Docker's stop timeouts 0 (kill at once) and -1 (never kill). The agent sends no kill in
-	// either case.
+	// StopTimeout is how long the engine waits after the stop signal before it kills the container.
+	// It is 0 for Docker's stop timeouts 0 (kill at once) and -1 (never kill).
 	StopTimeout time.Duration
+	// NeedsGracePeriod means that the container may save data while it stops. Any other container is killed early if
+	// it is wanted again during its stop, because many programs ignore the stop signal when they run as PID 1.
+	NeedsGracePeriod bool
 }
 
 // isUp reports whether the container is running or about to be restarted by the engine.
