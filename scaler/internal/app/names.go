@@ -25,8 +25,8 @@ func (a *App) settleClaims(ctx context.Context, keeper orchestrator.NameKeeper) 
 	a.workloads.NotifyOnChange(changed)
 	defer a.workloads.StopNotify(changed)
 	for ctx.Err() == nil {
-		claimants := a.workloads.Claimants()
-		if len(claimants) == 0 {
+		pending := a.workloads.PendingClaims()
+		if len(pending) == 0 {
 			select {
 			case <-changed:
 			case <-ctx.Done():
@@ -36,8 +36,8 @@ func (a *App) settleClaims(ctx context.Context, keeper orchestrator.NameKeeper) 
 		if !notify.Sleep(ctx, claimDelay) {
 			return
 		}
-		for _, f := range claimants {
-			// A scaler of an older release ignores claims, so calls may be stored under the claimant's name too.
+		for _, f := range pending {
+			// A scaler of an older release ignores claims, so calls may be stored under the qualified name too.
 			isUnused, err := a.areNamesUnused(ctx, f.ClaimedName, f.Name)
 			if err == nil {
 				err = keeper.SettleClaim(ctx, f.Name, isUnused)

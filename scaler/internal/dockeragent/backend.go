@@ -79,7 +79,7 @@ func (d *Driver) publishWorkload(w *workload) {
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
 	state.Project = w.project
 	state.Alias = d.names[w.service()].Alias()
-	if w.role == names.Claimant {
+	if w.role == names.Pending {
 		state.ClaimedName = w.name
 	}
 	d.recordSleep(w, &state)

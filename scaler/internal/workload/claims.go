@@ -2,16 +2,16 @@ package workload
 
 import "slices"
 
-// Claimants returns the workloads with a ClaimedName, oldest first. They are not in a Snapshot, so that no call is
+// PendingClaims returns the workloads with a ClaimedName, oldest first. They are not in a Snapshot, so that no call is
 // accepted under a name that is about to change.
-func (s *Set) Claimants() (claimants []*Function) {
+func (s *Set) PendingClaims() (pending []*Function) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.byKey {
 		if f.ClaimedName != "" {
-			claimants = append(claimants, f)
+			pending = append(pending, f)
 		}
 	}
-	slices.SortFunc(claimants, func(a, b *Function) int { return a.FirstSeenAt.Compare(b.FirstSeenAt) })
-	return claimants
+	slices.SortFunc(pending, func(a, b *Function) int { return a.FirstSeenAt.Compare(b.FirstSeenAt) })
+	return pending
 }

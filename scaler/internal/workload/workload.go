@@ -190,7 +190,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 		pauses: s.pauses, Deleted: s.deletedFunctions(), nameByAlias: map[string]string{},
 	}
 	for _, fn := range s.byKey {
-		if fn.ClaimedName != "" { // see Claimants
+		if fn.ClaimedName != "" { // see PendingClaims
 			continue
 		}
 		if fn.Alias != "" {

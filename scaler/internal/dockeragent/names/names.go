@@ -36,10 +36,10 @@ type Role string
 
 // Values of Role.
 const (
-	Owner     Role = "owner"     // the short name is its function's name
-	Heir      Role = "heir"      // it got the short name later, as an alias
-	Claimant  Role = "claimant"  // it is new, and becomes the owner if the absent owner has nothing stored
-	Duplicate Role = "duplicate" // it has only its qualified name
+	Owner      Role = "owner"      // the short name is its function's name
+	AliasOwner Role = "aliasOwner" // it got the short name later, as an alias
+	Pending    Role = "pending"    // it is new, and becomes the owner if the absent owner has nothing stored
+	Duplicate  Role = "duplicate"  // it has only its qualified name
 )
 
 // Entry is what is remembered of a service. Its JSON is a stored format.
@@ -65,7 +65,7 @@ func (e *Entry) Alias() string {
 	switch {
 	case e.Role == Owner && e.Project != "":
 		return e.QualifiedName
-	case e.Role == Heir:
+	case e.Role == AliasOwner:
 		return e.ShortName
 	}
 	return ""
@@ -90,7 +90,7 @@ func (r Registry) Entries() []Entry {
 // holder returns the service to which a short or qualified name belongs, or nil.
 func (r Registry) holder(name string) *Entry {
 	for _, e := range r {
-		hasShortName := e.Role == Owner || e.Role == Heir
+		hasShortName := e.Role == Owner || e.Role == AliasOwner
 		if e.QualifiedName == name || (hasShortName && e.ShortName == name) {
 			return e
 		}
@@ -107,7 +107,7 @@ func (r Registry) Add(s Service, namespace string) {
 		e.GoneAt = time.Time{}
 		switch holder {
 		case nil: // the name was released
-			e.Role = Heir
+			e.Role = AliasOwner
 		case e:
 			r.denyClaims(s.ShortName)
 		}
@@ -118,7 +118,7 @@ func (r Registry) Add(s Service, namespace string) {
 	case holder == nil:
 		e.Role = Owner
 	case !holder.Exists() && holder.ShortName == s.ShortName:
-		e.Role = Claimant
+		e.Role = Pending
 	}
 	r[s] = e
 }
@@ -144,7 +144,7 @@ func (r Registry) forgetOldest() {
 
 func (r Registry) denyClaims(shortName string) {
 	for _, e := range r {
-		if e.ShortName == shortName && e.Role == Claimant {
+		if e.ShortName == shortName && e.Role == Pending {
 			e.Role = Duplicate
 		}
 	}
@@ -153,7 +153,7 @@ func (r Registry) denyClaims(shortName string) {
 // Settle ends the claim of the named function, if it has one.
 func (r Registry) Settle(function string, granted bool) {
 	e := r.holder(function)
-	if e == nil || e.Role != Claimant {
+	if e == nil || e.Role != Pending {
 		return
 	}
 	e.Role = Duplicate
@@ -169,7 +169,7 @@ func (r Registry) Settle(function string, granted bool) {
 // takeShortName leaves the short name of holder without an owner.
 func (r Registry) takeShortName(holder *Entry) {
 	r.denyClaims(holder.ShortName)
-	if holder.Role == Heir { // calls may be stored under its qualified name
+	if holder.Role == AliasOwner { // calls may be stored under its qualified name
 		holder.Role = Duplicate
 		return
 	}
@@ -189,11 +189,11 @@ func (r Registry) Release(shortName, to string) (project string, err error) {
 	if holder.Exists() {
 		return "", fmt.Errorf("the project %s still has a container for it; remove that first", holder.ProjectName())
 	}
-	var heir *Entry
+	var next *Entry
 	var projects []string
 	for _, e := range r {
 		if e.ShortName == shortName && e.Exists() && (to == "" || to == e.ProjectName()) {
-			heir = e
+			next = e
 			projects = append(projects, e.ProjectName())
 		}
 	}
@@ -201,13 +201,13 @@ func (r Registry) Release(shortName, to string) (project string, err error) {
 	switch {
 	case len(projects) > 1:
 		return "", fmt.Errorf("the projects %s have such a service; choose one with --to", strings.Join(projects, ", "))
-	case heir == nil && to != "":
+	case next == nil && to != "":
 		return "", fmt.Errorf("the project %q has no such function; start it first", to)
 	}
 	r.takeShortName(holder)
-	if heir == nil {
+	if next == nil {
 		return "", nil
 	}
-	heir.Role = Heir
-	return heir.ProjectName(), nil
+	next.Role = AliasOwner
+	return next.ProjectName(), nil
 }

@@ -31,7 +31,7 @@ func play(steps string) string {
 	}
 	for _, e := range r.Entries() {
 		text := strings.TrimSuffix(e.FunctionName()+"="+e.Alias(), "=")
-		if e.Role == Claimant {
+		if e.Role == Pending {
 			text += "?"
 		}
 		if e.Exists() {
