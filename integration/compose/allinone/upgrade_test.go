@@ -32,28 +32,61 @@ func buildOlderImage(t *testing.T) string {
 
 func TestUpgradeKeepsNamesAndStoredCalls(t *testing.T) {
 	olderImage := buildOlderImage(t)
+	for name, c := range map[string]upgradeCase{
+		"updated owner sleeps":                  {updatesOwner: true},
+		"duplicate is stopped":                  {stopsDuplicate: true},
+		"duplicate is stopped after a restart":  {stopsDuplicate: true, restartsServer: true},
+		"duplicate of updated owner is stopped": {stopsDuplicate: true, updatesOwner: true},
+	} {
+		t.Run(name, func(t *testing.T) { c.run(t, olderImage) })
+	}
+}
+
+// upgradeCase is what happens under the older release, where wiki has the name app and photos is ignored.
+type upgradeCase struct {
+	updatesOwner, restartsServer bool
+	stopsDuplicate               bool // just before the upgrade, while the owner runs; otherwise the owner is paused
+}
+
+func (c upgradeCase) run(t *testing.T, olderImage string) {
 	h := newHomeServer(t, "wiki", "photos")
 	h.importTraefik()
 	wiki, photos := h.sites[0], h.sites[1]
 	h.edit("server/compose.yaml", allInOneImage, olderImage)
 	h.edit("server/compose.yaml", "EDGE_TRUSTED_PROXIES", "# $0") // it took no names
+	if c.stopsDuplicate {
+		h.edit("wiki/compose.yaml", `ReplicasMin: "4"`, `ReplicasMin: "3600"`)
+	}
 	h.compose("server", "up", "-d")
 	h.up(wiki)
 	h.expectName("app", wiki)
 	h.up(photos)
-	h.buildNextVersion(wiki) // the name's owner now has the newer container
-	h.up(wiki)
+	if c.restartsServer {
+		h.compose("server", "restart", "slimfaas")
+	}
+	if c.updatesOwner {
+		h.buildNextVersion(wiki) // the name's owner now has the newer container
+		h.up(wiki)
+	}
 	h.expectName("app", wiki)
-	h.expectOutput("pause app", "paused")
+	delaySeconds := 0
+	if c.stopsDuplicate {
+		delaySeconds = 20
+		h.compose("photos", "stop", "app")
+	} else {
+		h.expectOutput("pause app", "paused")
+	}
 	for range 20 {
-		h.enqueue(wiki, "app", 0)
+		h.enqueue(wiki, "app", delaySeconds)
 	}
 
 	h.edit("server/compose.yaml", olderImage, allInOneImage)
 	h.edit("server/compose.yaml", "# EDGE_", "EDGE_")
 	h.compose("server", "up", "-d")
 	h.expectName("app.photos", photos)
-	h.expectOutput("resume app", "resumed")
+	if !c.stopsDuplicate {
+		h.expectOutput("resume app", "resumed")
+	}
 	for _, function := range []string{"app", "app.default", "app.wiki"} {
 		h.expectName(function, wiki)
 	}

@@ -86,6 +86,7 @@ type Driver struct {
 	names           names.Registry
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
+	previousAgent   previousAgent
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same short name.
@@ -126,6 +127,7 @@ func New(o Options) (*Driver, error) {
 		workloadByName: map[string]*workload{},
 		refreshLocks:   map[string]*refreshLock{},
 		names:          names.Registry{},
+		previousAgent:  readPreviousAgent(o.StateDir),
 	}
 	if err := d.loadNames(); err != nil {
 		return nil, err

@@ -84,6 +84,7 @@ func TestOwnerIsInferredAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	for want, sinceOtherStopped := range map[string]time.Duration{"sleeping": -time.Minute, "older": time.Minute} {
 		d := newInertDriver(t)
+		d.previousAgent.savedAt = time.Now()
 		d.savedStartTimes = map[string]time.Time{"sleeping-app": {}}
 		addSleepingService(d, "sleeping", "app")
 		addSleepingService(d, "older", "app")
@@ -127,6 +128,7 @@ func TestUpgradeDoesNotMistakeOtherStopsForSleep(t *testing.T) {
 		}},
 	} {
 		d := newInertDriver(t)
+		d.previousAgent.savedAt = time.Now()
 		d.ownProject = test.ownProject
 		d.savedStartTimes = map[string]time.Time{"older": {}, "newer": {}}
 		older := exitedContainer("older")
@@ -140,6 +142,40 @@ func TestUpgradeDoesNotMistakeOtherStopsForSleep(t *testing.T) {
 			d.restoredStopCauses = map[string]plan.StopCause{info.state.ID: plan.CauseUnexplainedServerStop}
 			d.updateContainer(info.state.ID, info, true)
 		}
+		d.nameInitialWorkloads()
+		if got := d.publishedState.Workload("app").Project; got != test.want {
+			t.Errorf("%s: app belongs to %s, want %s", name, got, test.want)
+		}
+	}
+}
+
+// The container of the project older was created 100 minutes ago and runs. That of newer was created 90 minutes ago,
+// and has stopped cleanly. All times are in minutes before now.
+func TestUpgradeTellsStoppedDuplicateFromSleepingOwner(t *testing.T) {
+	t.Parallel()
+	ago := func(minutes int) time.Time { return time.Now().Add(-time.Duration(minutes) * time.Minute) }
+	for name, test := range map[string]struct {
+		agentStarted, saved, stopped int
+		replaces, want               string
+	}{
+		"lost at the agent's start": {agentStarted: 80, saved: 10, stopped: 50, replaces: "id", want: "older"},
+		"stopped for the upgrade":   {agentStarted: 95, saved: 0, stopped: 0, replaces: "id", want: "older"},
+		"stopped after the agent":   {agentStarted: 95, saved: 60, stopped: 50, want: "older"},
+		"stopped by the agent":      {agentStarted: 95, saved: 10, stopped: 50, want: "newer"},
+		"recreated and long asleep": {agentStarted: 95, saved: 60, stopped: 50, replaces: "id", want: "newer"},
+	} {
+		d := newInertDriver(t)
+		d.previousAgent = previousAgent{startedAt: ago(test.agentStarted), savedAt: ago(test.saved)}
+		d.savedStartTimes = map[string]time.Time{"older-app": {}, "newer-app": {}}
+		addSleepingService(d, "older", "app")
+		addSleepingService(d, "newer", "app", composeReplace, test.replaces)
+		older := d.workloadByContainer["older-app"].primaryContainer()
+		older.createdAt = ago(100)
+		older.state.Status = plan.Running
+		d.updateContainer("older-app", older, true)
+		newer := d.workloadByContainer["newer-app"].primaryContainer()
+		newer.createdAt = ago(90)
+		newer.state.ExitedAt = ago(test.stopped)
 		d.nameInitialWorkloads()
 		if got := d.publishedState.Workload("app").Project; got != test.want {
 			t.Errorf("%s: app belongs to %s, want %s", name, got, test.want)
