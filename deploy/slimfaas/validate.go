@@ -80,7 +80,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", file, err)
 	}
-	report, err := check.CheckFile(content)
+	report, err := check.CheckFile(c.Context(), content, check.Source{Path: file, Environ: environ})
 	if errors.Is(err, check.ErrLocalManifest) {
 		// The second argument selects where a stack's programs come from. It has no effect on validation.
 		local := local.New(environ, local.SameExecutable)

@@ -25,7 +25,7 @@ func TestNameThatResolvesToSlimFaasAndToAFunction(t *testing.T) {
 		{"db-server", "", false},
 		{"db", "networks: [backend]", false},
 	} {
-		report, err := CheckFile(fmt.Appendf(nil, file, c.service, c.keys))
+		report, err := check(t, fmt.Appendf(nil, file, c.service, c.keys))
 		if err != nil {
 			t.Fatal(err)
 		}

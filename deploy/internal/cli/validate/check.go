@@ -6,6 +6,7 @@ package validate
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -68,7 +69,7 @@ func (r *Report) HasErrors() bool {
 var ErrLocalManifest = errors.New("a local manifest")
 
 // CheckFile validates all YAML documents in the content of a file.
-func CheckFile(content []byte) (*Report, error) {
+func CheckFile(ctx context.Context, content []byte, source Source) (*Report, error) {
 	r := &Report{FileKind: "Kubernetes objects", functionNames: map[string]bool{}, functionByPort: map[int]string{}}
 	hasContent := false
 	anchors := anchorResolver{sizes: map[*yaml.Node]int{}}
@@ -103,24 +104,30 @@ func CheckFile(content []byte) (*Report, error) {
 		if _, err := anchors.resolve(root); err != nil {
 			return nil, err
 		}
-		switch {
-		case isHelmValues(root):
-			r.FileKind = "Helm chart values"
-			r.checkHelmValues(root)
-		default:
-			services := mappingValue(root, "services")
-			r.isCompose = services != nil
-			r.normalizeComposeLabels(services)
-			r.checkNestedAnnotations(root, "")
-			if r.isCompose {
-				r.FileKind = "a Compose file"
-				r.checkComposeDependsOn(services)
-				r.checkComposeAliases(services)
-				r.checkComposeSettings(services)
-			} else {
-				r.checkKubernetesObject(root)
-			}
-		}
+		r.checkDocument(ctx, root, source)
+	}
+}
+
+func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Source) {
+	if mappingValue(root, "include") != nil && mappingValue(root, "services") == nil {
+		root.Content = append(root.Content, stringNode("services"), &yaml.Node{Kind: yaml.MappingNode, Line: root.Line})
+	}
+	services := mappingValue(root, "services")
+	r.isCompose = services != nil
+	switch {
+	case isHelmValues(root):
+		r.FileKind = "Helm chart values"
+		r.checkHelmValues(root)
+	case r.isCompose:
+		r.FileKind = "a Compose file"
+		r.resolveCompose(ctx, root, source)
+		r.checkNestedAnnotations(root, "")
+		r.checkComposeDependsOn(services)
+		r.checkComposeAliases(services)
+		r.checkComposeSettings(services)
+	default:
+		r.checkNestedAnnotations(root, "")
+		r.checkKubernetesObject(root)
 	}
 }
 

@@ -66,7 +66,7 @@ global: {x: 1}
 			"edge.replica: warning: unknown key is ignored; did you mean replicas?",
 		}},
 	} {
-		r, err := CheckFile([]byte(c.text))
+		r, err := check(t, []byte(c.text))
 		if err != nil || r.FileKind != wantFileKind || fmt.Sprint(r.FunctionCount, r.JobCount) != c.wantCounts {
 			t.Errorf("%s: %+v, %v", wantFileKind, r, err)
 			continue
@@ -85,22 +85,22 @@ global: {x: 1}
 		}
 	}
 	for _, section := range []string{"functions", "jobs", "processes"} {
-		if _, err := CheckFile([]byte(section + ": {abc: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
+		if _, err := check(t, []byte(section+": {abc: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
 			t.Errorf("a local manifest with only %s: %v", section, err)
 		}
 	}
-	if _, err := CheckFile([]byte("a: [")); err == nil {
+	if _, err := check(t, []byte("a: [")); err == nil {
 		t.Error("invalid YAML was accepted")
 	}
 	for text, want := range map[string]string{
 		"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 is not valid UTF-8",
 	} {
-		if _, err := CheckFile([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := check(t, []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n"} {
-		if r, err := CheckFile([]byte(text)); err != nil || len(r.Findings) != 1 ||
+		if r, err := check(t, []byte(text)); err != nil || len(r.Findings) != 1 ||
 			!strings.Contains(r.Findings[0].String(), "it is empty") {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
@@ -109,7 +109,12 @@ global: {x: 1}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := CheckFile(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "Helm chart values" {
+	if r, err := check(t, chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "Helm chart values" {
 		t.Errorf("the chart's own values: %+v, %v", r, err)
 	}
+}
+
+func check(t *testing.T, content []byte) (*Report, error) {
+	t.Helper()
+	return CheckFile(t.Context(), content, Source{})
 }

@@ -2,7 +2,6 @@ package validate
 
 import (
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -11,48 +10,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
-
-// normalizeComposeLabels rewrites each service's labels as the mapping that its container would get. It drops those
-// that it cannot know, with a warning. servicesNode may be nil.
-func (r *Report) normalizeComposeLabels(servicesNode *yaml.Node) {
-	for i := 0; servicesNode != nil && i+1 < len(servicesNode.Content); i += 2 {
-		service := servicesNode.Content[i+1]
-		node := mappingValue(service, "labels")
-		if node == nil {
-			continue
-		}
-		labels := decodeStringMap(node)
-		normalized := &yaml.Node{Kind: yaml.MappingNode, Line: node.Line}
-		for _, key := range slices.Sorted(maps.Keys(labels)) {
-			if value, isKnown := interpolateDefaults(labels[key]); isKnown {
-				normalized.Content = append(normalized.Content, stringNode(key), stringNode(value))
-			} else if function.IsSlimFaasKey(key) {
-				r.addWarning(node.Line, servicesNode.Content[i].Value,
-					key+" is not checked, because it uses a variable; run: docker compose config | slimfaas validate -")
-			}
-		}
-		service.Content = slices.Clone(service.Content) // other services may share it through an anchor
-		service.Content[slices.Index(service.Content, node)] = normalized
-	}
-}
-
-func stringNode(value string) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
-}
-
-// interpolateDefaults replaces $$ and ${NAME:-default}. isKnown is false if text has a variable without a default.
-func interpolateDefaults(text string) (value string, isKnown bool) {
-	isKnown = true
-	value = os.Expand(text, func(expression string) string {
-		if expression == "$" {
-			return "$"
-		}
-		name, fallback, hasDefault := strings.Cut(expression, "-")
-		isKnown = isKnown && hasDefault && !strings.ContainsAny(name, "?+") && !strings.Contains(fallback, "$")
-		return fallback
-	})
-	return value, isKnown
-}
 
 // checkComposeSettings warns about the keys of a function's service that do not work with its labels.
 func (r *Report) checkComposeSettings(servicesNode *yaml.Node) {

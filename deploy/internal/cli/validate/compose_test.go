@@ -2,6 +2,8 @@ package validate
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -39,7 +41,7 @@ services:
 		`{<<: *service, labels: [*item, SlimFaas/ExclusiveGroup=gpu]}`:            "warning: with restart: always",
 		`{restart: unless-stopped, labels: [*item, SlimFaas/ExclusiveGroup=gpu]}`: "",
 	} {
-		report, err := CheckFile([]byte(file + service))
+		report, err := check(t, []byte(file+service))
 		if err != nil {
 			t.Fatalf("%s: %v", service, err)
 		}
@@ -57,8 +59,48 @@ func TestUnresolvableAnchorsAreErrors(t *testing.T) {
 		exponential = fmt.Appendf(exponential, "a%[1]d: &a%[1]d [*a%[2]d, *a%[2]d]\n", i+1, i)
 	}
 	for _, text := range []string{"services: &s {app: *s}", "a: &a [x=y]\nb: {<<: *a}", string(exponential)} {
-		if _, err := CheckFile([]byte(text)); err == nil {
+		if _, err := check(t, []byte(text)); err == nil {
 			t.Errorf("accepted: %s", text)
+		}
+	}
+}
+
+func TestComposeFileIsReadWithTheFilesItRefersTo(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for name, content := range map[string]string{
+		".env":      "PORT=eighty\nOVERRIDDEN=ninety",
+		"base.yaml": `services: {base: {labels: [SlimFaas/Function=true, "SlimFaas/Port=${PORT}"]}}`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const (
+		extending = "services:\n  app:\n    extends: {file: base.yaml, service: base}\n    "
+		plain     = "services:\n  app:\n    labels: [SlimFaas/Function=true]\n    "
+	)
+	for text, want := range map[string]string{
+		"include: [base.yaml]":                   "1: base: SlimFaas/Port",
+		extending:                                `"eighty"`,
+		extending + "labels: {SlimFaas/Port: x}": "4: app: SlimFaas/Port",
+		extending + "labels: {SlimFaas/Port: $OVERRIDDEN}":       "",
+		extending + "labels: !override [SlimFaas/Function=true]": "",
+
+		plain + `ports: ["${UNSET:?}:80"]`:               "",
+		plain + `volumes: ["${UNSET:-./data}:/data:ro"]`: "",
+		plain + "extends: {file: gone.yaml, service: a}": "warning: it is checked as written",
+		plain + "extends: {file: 1, service: 2}":         "warning: it is checked as written",
+		plain + "depends_on: [1]":                        "warning: it is checked as written",
+	} {
+		source := Source{Path: filepath.Join(dir, "compose.yaml"), Environ: []string{"OVERRIDDEN=90"}}
+		report, err := CheckFile(t.Context(), []byte(text), source)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		hasWantedFindings := len(report.Findings) == min(len(want), 1) && strings.Contains(fmt.Sprint(report.Findings), want)
+		if report.FunctionCount != 1 || !hasWantedFindings {
+			t.Errorf("%s: got %d functions and %v, want %q", text, report.FunctionCount, report.Findings, want)
 		}
 	}
 }

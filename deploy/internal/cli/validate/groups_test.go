@@ -7,7 +7,7 @@ import (
 
 func TestFunctionThatNeedsTwoGroupMembersIsInvalid(t *testing.T) {
 	t.Parallel()
-	report, err := CheckFile([]byte(`services:
+	report, err := check(t, []byte(`services:
   llm: {labels: {SlimFaas/Function: "true", SlimFaas/ExclusiveGroup: gpu0}}
   tts: {labels: {SlimFaas/Function: "true", SlimFaas/ExclusiveGroup: gpu0}}
   chat: {labels: {SlimFaas/Function: "true", SlimFaas/DependsOn: llm}}

@@ -35,7 +35,7 @@ func TestPortFindings(t *testing.T) {
 		{service("db", "selector: {app: db}"), "remove spec.selector"},
 		{service("db", "ports: [{port: 53, protocol: UDP}]"), "warning: the port 53 is not served"},
 	} {
-		report, err := CheckFile([]byte(c.file))
+		report, err := check(t, []byte(c.file))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 
 func TestCheckFileReportsInvalidRetention(t *testing.T) {
 	t.Parallel()
-	r, err := CheckFile([]byte(`
+	r, err := check(t, []byte(`
 services:
   billing:
     image: billing

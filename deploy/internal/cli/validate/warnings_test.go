@@ -66,7 +66,7 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 		"never sleeps": {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n" +
 			"  worker: {depends_on: [redis]}", ""},
 	} {
-		r, err := CheckFile([]byte(c.text))
+		r, err := check(t, []byte(c.text))
 		if err != nil || r.HasErrors() {
 			t.Fatalf("%s: %+v, %v", name, r, err)
 		}
@@ -80,11 +80,11 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 // function. The warning must also appear if the two objects are in different files.
 func TestServiceInAnotherFileIsFound(t *testing.T) {
 	t.Parallel()
-	workloads, err := CheckFile([]byte(workloadManifest("apps/v1", "Deployment", "", "")))
+	workloads, err := check(t, []byte(workloadManifest("apps/v1", "Deployment", "", "")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	services, err := CheckFile([]byte(serviceManifest("shop", "app: db", "redis")))
+	services, err := check(t, []byte(serviceManifest("shop", "app: db", "redis")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestIneffectiveAccessKeysAreReported(t *testing.T) {
 	} {
 		var reports []*Report
 		for _, file := range []string{c.file, c.otherFile} {
-			report, err := CheckFile([]byte(file))
+			report, err := check(t, []byte(file))
 			if err != nil {
 				t.Fatal(err)
 			}
