@@ -37,3 +37,22 @@ func TestDashboardShowsPortsAndConnections(t *testing.T) {
 	page.waitFor("nothing is about async calls", "!/async|backlog/i.test(document.querySelector('section').innerText)")
 	page.checkAccessibility("a TCP function")
 }
+
+// Only a container can be unreachable, so the test lets the rows in the page inherit that field.
+func TestDashboardOffersNoCallToUnreachableFunction(t *testing.T) {
+	b := startBrowser(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`  db:
+    command: [%q]
+    annotations: {SlimFaas/Function: "true"}
+`, filepath.Join(cluster.Bin(), "demo-function"))})
+	page := b.openDashboard(dashboardURL(c, 0))
+	page.waitFor("db opens", jsRow("db")+".querySelector('a').click(), true")
+	page.waitFor("the form is offered", jsPageContains("Send async"))
+	page.waitFor("db becomes unreachable, and a call changes its row", `{
+		Object.defineProperty(Object.prototype, "Unreachable", { value: "no network" });
+		[...document.querySelectorAll("button")].find((b) => b.innerText === "Send").click();
+		true
+	}`)
+	page.waitFor("no call is offered",
+		jsPageContains("slimfaas explain db")+" && !/Send async|slimfaas call/.test(document.body.innerText)")
+}

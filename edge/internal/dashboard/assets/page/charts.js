@@ -123,10 +123,10 @@ export class Charts extends Component {
     `;
   }
 
-  render({ history, tcpOnly }, { at }) {
+  render({ history, noCalls }, { at }) {
     const layout = columns(history);
     const selected = at === null ? -1 : layout.all.findLastIndex((c) => c.from <= at);
-    const names = Object.keys(charts).filter((name) => !tcpOnly || name !== "Backlog");
+    const names = Object.keys(charts).filter((name) => !noCalls || name !== "Backlog");
     const rendered = names.map((name) => this.renderChart(name, layout, selected));
     return html`<div class="plots">${rendered}</div>`;
   }

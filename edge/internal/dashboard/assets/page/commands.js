@@ -34,10 +34,10 @@ export class Copy extends Component {
 }
 
 // Commands lists the commands that call and inspect a function.
-export function Commands({ name, system, tcpOnly }) {
+export function Commands({ name, system, noCalls }) {
   const commands = [
-    ...(tcpOnly ? [] : [`slimfaas call ${name} /`, `slimfaas call ${name} / --async`]), `slimfaas logs ${name} -f`,
-    `slimfaas explain ${name}`, !tcpOnly && system.Port && `curl -i ${addressOf(name, "", system)}`,
+    ...(noCalls ? [] : [`slimfaas call ${name} /`, `slimfaas call ${name} / --async`]), `slimfaas logs ${name} -f`,
+    `slimfaas explain ${name}`, !noCalls && system.Port && `curl -i ${addressOf(name, "", system)}`,
   ];
   return html`
     <div class="commands">

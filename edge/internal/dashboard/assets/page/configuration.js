@@ -19,7 +19,7 @@ function describePort({ Port, Service, Protocol, AllowFrom, AllowNamespace, Open
 
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
-function listSettings(s, explanation, tcpOnly) {
+function listSettings(s, explanation, noCalls) {
   const delays = s.RetryDelaysSeconds ?? [];
   const retryStatuses = s.RetryStatuses?.length > 0 ? ` on status ${s.RetryStatuses.join(", ")}` : "";
   const pathRules = (s.PathRules ?? []).map((rule) => `${rule.Path} is ${visibility(rule.Private)}`);
@@ -47,18 +47,18 @@ function listSettings(s, explanation, tcpOnly) {
     ["Sync concurrency", describeLimit(s.SyncConcurrency, s.SyncConcurrencyPerReplica), "NumberParallelRequestSync"],
     ["Visibility", join(visibility(s.Private), ...pathRules, s.RequireKey && "API key required"), "DefaultVisibility"],
     ["Hosts", s.Hosts?.join(", "), "Host"],
-  ].filter(([title, value]) => value && !(tcpOnly && /^(Async|Timeouts)/.test(title)));
+  ].filter(([title, value]) => value && !(noCalls && /^(Async|Timeouts)/.test(title)));
 }
 
 // Configuration shows a function's effective settings, including defaults.
-export function Configuration({ settings, explanation, tcpOnly }) {
+export function Configuration({ settings, explanation, noCalls }) {
   return html`
     <div>
       <div class="heading"><h2>Configuration</h2></div>
       ${settings
         ? html`
           <dl class="settings">
-            ${listSettings(settings, explanation, tcpOnly).map(([title, value, annotation]) => html`
+            ${listSettings(settings, explanation, noCalls).map(([title, value, annotation]) => html`
               <dt title=${annotation && `SlimFaas/${annotation}`}>${title}</dt><dd>${value}</dd>`)}
           </dl>`
         : html`<p class="quiet">Loading…</p>`}

@@ -123,7 +123,8 @@ export class FunctionDetails extends Component {
   }
 
   render({ f, issue, address, system, now, range, call }, { explanation, activity, explainError }) {
-    const hasAsyncCalls = !f.TCPOnly || f.Queued > 0 || f.Dead > 0; // calls may be left from before
+    const noCalls = Boolean(f.TCPOnly || f.Unreachable); // it cannot be called over HTTP
+    const hasAsyncCalls = !noCalls || f.Queued > 0 || f.Dead > 0; // calls may be left from before
     return html`
       <section class="card" aria-label=${f.Name}>
         <${Summary} f=${f} issue=${issue} now=${now} explanation=${explanation} />
@@ -135,14 +136,14 @@ export class FunctionDetails extends Component {
             ${hasAsyncCalls && html`<${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />`}
           </div>
           <div class="stack">
-            <${Configuration} settings=${activity?.Settings} tcpOnly=${f.TCPOnly} explanation=${explanation} />
+            <${Configuration} settings=${activity?.Settings} noCalls=${noCalls} explanation=${explanation} />
             ${activity && html`<${Replicas} name=${f.Name} replicas=${activity.Replicas} />`}
           </div>
         </div>
-        <div class="metrics"><${Metrics} name=${f.Name} range=${range} tcpOnly=${f.TCPOnly} /></div>
+        <div class="metrics"><${Metrics} name=${f.Name} range=${range} noCalls=${noCalls} /></div>
         <div class="parts">
-          ${!f.TCPOnly && html`<${TestRequest} name=${f.Name} />`}
-          <${Commands} name=${f.Name} system=${system} tcpOnly=${f.TCPOnly} />
+          ${!noCalls && html`<${TestRequest} name=${f.Name} />`}
+          <${Commands} name=${f.Name} system=${system} noCalls=${noCalls} />
           ${activity?.Hears.length > 0 && html`<${Events} ...${activity} />`}
         </div>
       </section>

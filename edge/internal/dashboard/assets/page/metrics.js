@@ -72,7 +72,7 @@ export class Metrics extends Component {
     this.latestRequest++;
   }
 
-  render({ name, range, tcpOnly }, { history, savings, note }) {
+  render({ name, range, noCalls }, { history, savings, note }) {
     const scope = name ?? "all functions";
     return html`
       <div role="group" aria-label=${`Metrics of ${scope}`}>
@@ -85,7 +85,7 @@ export class Metrics extends Component {
         </div>
         ${savings && html`<${Savings} ...${savings} />`}
         ${note && html`<p class="quiet">${note}</p>`}
-        ${history && html`<${Charts} history=${history} scope=${scope} tcpOnly=${tcpOnly} />`}
+        ${history && html`<${Charts} history=${history} scope=${scope} noCalls=${noCalls} />`}
       </div>
     `;
   }
