@@ -25,6 +25,8 @@ type LocalJob struct {
 	Namespace     string          `json:"namespace"`
 	Configuration json.RawMessage `json:"configuration"`      // a complete job.Configuration
 	Problems      []string        `json:"problems,omitempty"` // invalid settings; the job can still run
+	// ClaimedName is the name of another project's job that is gone. This job takes it if a LocalClaim grants that.
+	ClaimedName string `json:"claimedName,omitempty"`
 }
 
 // States of a LocalRun.

@@ -45,21 +45,32 @@ type composeProject struct {
 
 func startProject(t *testing.T, name, file string) composeProject {
 	t.Helper()
+	p := newProject(t, name)
+	p.apply(file)
+	return p
+}
+
+func newProject(t *testing.T, name string) composeProject {
+	t.Helper()
 	p := composeProject{t, filepath.Join(t.TempDir(), name)}
 	if err := os.Mkdir(p.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.compose("down", "-v", "--remove-orphans") })
-	p.apply(file)
+	t.Cleanup(func() { p.compose("--profile", "jobs", "down", "-v", "--remove-orphans") })
 	return p
 }
 
 func (p composeProject) apply(file string) {
 	p.t.Helper()
+	p.write(file)
+	p.compose("up", "-d")
+}
+
+func (p composeProject) write(file string) {
+	p.t.Helper()
 	if err := os.WriteFile(filepath.Join(p.dir, "docker-compose.yml"), []byte(file), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
-	p.compose("up", "-d")
 }
 
 func (p composeProject) compose(args ...string) {

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -69,18 +71,10 @@ func (a *App) releaseName(ctx context.Context, name, to string, response *wire.E
 	if !ok || a.ReplicasAreLocal {
 		return "", nil
 	}
-	usage, err := a.queue.NameUsage(ctx, name)
-	switch {
-	case err != nil:
+	problem, err := a.checkRelease(ctx, name)
+	if problem != "" || err != nil {
+		response.Problem = problem
 		return "", err
-	case usage[name] == nil:
-		response.Problem = "the queue's leader runs an older release; upgrade it first"
-		return "", nil
-	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
-		response.Problem = fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
-			"them, or cancel the calls with `slimfaas calls rm %[1]s --all`. "+
-			"If there are dead letters, run `slimfaas dead-letters purge %[1]s --all`", name)
-		return "", nil
 	}
 	project, err := keeper.ReleaseName(ctx, name, to)
 	if errors.Is(err, orchestrator.ErrUnreachable) {
@@ -91,6 +85,29 @@ func (a *App) releaseName(ctx context.Context, name, to string, response *wire.E
 		response.Problem = err.Error()
 	}
 	return project, nil
+}
+
+// checkRelease returns why the queue's content forbids releasing a name, or "".
+func (a *App) checkRelease(ctx context.Context, name string) (problem string, err error) {
+	if jobName, isJob := strings.CutPrefix(name, job.FunctionKeyPrefix); isJob {
+		if hasWork, err := a.jobs.HasStoredWork(ctx, jobName); !hasWork {
+			return "", err
+		}
+		return "unfinished runs or schedules are stored under it. While its owner has a container, let the runs finish " +
+			"and delete the schedules with DELETE /job-schedules/" + jobName + "/ID. Then remove the container", nil
+	}
+	usage, err := a.queue.NameUsage(ctx, name)
+	switch {
+	case err != nil:
+		return "", err
+	case usage[name] == nil:
+		return "the queue's leader runs an older release; upgrade it first", nil
+	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
+		return fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
+			"them, or cancel the calls with `slimfaas calls rm %[1]s --all`. "+
+			"If there are dead letters, run `slimfaas dead-letters purge %[1]s --all`", name), nil
+	}
+	return "", nil
 }
 
 // vanishedFunctions returns the functions that were removed while asleep, as far as the orchestrator reports them.

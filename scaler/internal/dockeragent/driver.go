@@ -137,6 +137,7 @@ func New(o Options) (*Driver, error) {
 		defer d.mu.Unlock()
 		return d.ownProject, d.networks
 	})
+	d.runs.nameJobs = d.nameJobs
 	d.runs.functionDependencies = func(ctx context.Context, labels map[string]string, dependsOn []string) []string {
 		select {
 		case <-d.initialSyncDone: // no function is known before the first sync

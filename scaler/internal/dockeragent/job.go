@@ -24,6 +24,7 @@ import (
 // created but does not start.
 type jobTemplate struct {
 	name            string
+	claimedName     string            // see wire.LocalJob
 	configuration   job.Configuration // with defaults filled in
 	problems        []string
 	sourceContainer *container.InspectResponse // nil for a job that has only a configuration
@@ -57,7 +58,8 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 	}
 	if c.State.Status != container.StateCreated {
 		t.problems = append(t.problems, "its template container was started, which is not a job run: add profiles: [jobs] "+
-			"to its service, and create it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
+			"to its service, and create it with: docker compose up --no-start --force-recreate "+
+			cmp.Or(c.Config.Labels[composeService], name))
 	}
 	return t, nil
 }
@@ -81,7 +83,9 @@ func (t *jobTemplate) toWire(namespace string) (*wire.LocalJob, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding the configuration of job %s: %w", t.name, err)
 	}
-	return &wire.LocalJob{Name: t.name, Namespace: namespace, Configuration: encoded, Problems: t.problems}, nil
+	return &wire.LocalJob{
+		Name: t.name, Namespace: namespace, Configuration: encoded, Problems: t.problems, ClaimedName: t.claimedName,
+	}, nil
 }
 
 // runSpec returns the container spec for a run. The agent does not trust the scaler's request, so it

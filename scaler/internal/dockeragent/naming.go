@@ -18,7 +18,7 @@ func (k workloadKey) service() names.Service {
 // not running. The caller holds d.mu.
 func (d *Driver) nameInitialWorkloads() {
 	for service := range d.names {
-		if d.workloads[workloadKey{service.Project, service.ShortName}] == nil {
+		if !service.IsJob() && d.workloads[workloadKey{service.Project, service.ShortName}] == nil {
 			d.recordGone(service)
 		}
 	}
@@ -65,6 +65,7 @@ func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 	defer d.mu.Unlock()
 	d.names.Settle(claim.Function, claim.Granted)
 	d.applyNames()
+	d.runs.functionsChanged.Send() // the name may be a job's
 }
 
 // ReleaseName implements localapi.Names.
@@ -76,5 +77,6 @@ func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err err
 		return "", localapi.ErrUnknownFunction
 	}
 	d.applyNames()
+	d.runs.functionsChanged.Send() // the name may be a job's
 	return project, err
 }

@@ -38,6 +38,8 @@ type runManager struct {
 	ownProjectAndNetworks func() (project string, networks []string)
 	// functionDependencies resolves the dependencies of a job with these labels, once the functions are known.
 	functionDependencies func(ctx context.Context, labels map[string]string, dependsOn []string) (functions []string)
+	// nameJobs is Driver.nameJobs.
+	nameJobs func(context.Context, []*jobTemplate) ([]*jobTemplate, error)
 	// functionsChanged signals that a function, which jobs may depend on, was added or removed.
 	functionsChanged notify.Signal
 
@@ -268,7 +270,7 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 	for name, configuration := range r.configuredJobs {
 		templates[name] = &jobTemplate{name: name, configuration: configuration}
 	}
-	project, _ := r.ownProjectAndNetworks()
+	var found []*jobTemplate
 	for _, id := range ids {
 		c, err := r.engine.inspectContainer(ctx, id)
 		if err != nil {
@@ -289,19 +291,24 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 		if len(t.configuration.DependsOn) > 0 || c.Config.Labels[composeDependsOn] != "" {
 			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels, t.configuration.DependsOn)
 		}
-		if duplicate := templates[t.name]; duplicate != nil && duplicate.sourceContainer != nil {
-			if !takesPrecedence(t.sourceContainer, duplicate.sourceContainer, project) {
-				t, duplicate = duplicate, t
-			}
-			t.problems = append(t.problems,
-				fmt.Sprintf("container %s has the same name and is ignored; give it a unique name with the label %s",
-					duplicate.sourceContainer.Name[1:], labelApp))
-		}
+		found = append(found, t)
+	}
+	named, err := r.nameJobs(ctx, found)
+	if err != nil {
+		return err
+	}
+	for _, t := range named {
 		templates[t.name] = t
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.jobTemplates = templates
+	// Deletions come first, so that no scaler sees a claim together with the job whose name is claimed.
+	for _, published := range r.publishedState.Jobs() {
+		if templates[published.Name] == nil {
+			r.publishedState.DeleteJob(published.Name)
+		}
+	}
 	for _, t := range templates {
 		published, err := t.toWire(r.namespace)
 		if err != nil {
@@ -309,22 +316,7 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 		}
 		r.publishedState.PublishJob(*published)
 	}
-	for _, published := range r.publishedState.Jobs() {
-		if templates[published.Name] == nil {
-			r.publishedState.DeleteJob(published.Name)
-		}
-	}
 	return nil
-}
-
-// takesPrecedence reports whether a wins over b when both define the same job. A container of the agent's own
-// project wins, and otherwise the older one.
-func takesPrecedence(a, b *container.InspectResponse, project string) bool {
-	if aIsInOwnProject := a.Config.Labels[composeProject] == project; aIsInOwnProject !=
-		(b.Config.Labels[composeProject] == project) {
-		return aIsInOwnProject
-	}
-	return a.Created < b.Created
 }
 
 // inNamespace reports whether a container belongs to the installation with the given namespace.

@@ -163,11 +163,8 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		return 0, err
 	}
 	maps.DeleteFunc(observedRuns, isDeletedRun)
-	if t.sentJobsVersion != jobsVersion || jobsVersion == 0 {
-		if err := t.sendConfigurations(ctx, epoch, jobs); err != nil {
-			return 0, err
-		}
-		t.sentJobsVersion, t.sentUnavailableReason = max(jobsVersion, 1), ""
+	if err := t.syncJobs(ctx, epoch, jobs, jobsVersion); err != nil {
+		return 0, err
 	}
 	if t.Runner == nil {
 		return time.Minute, nil
@@ -244,6 +241,25 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		}
 	}
 	return delay, nil
+}
+
+// syncJobs tells the queue about changed jobs, and settles their claims. It removes those with a claim from jobs.
+func (t *leaderTerm) syncJobs(
+	ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job, version uint64,
+) error {
+	pending := takePendingClaims(jobs)
+	if t.sentJobsVersion == version && version != 0 {
+		return nil
+	}
+	if err := t.sendConfigurations(ctx, epoch, jobs); err != nil {
+		return err
+	}
+	if err := t.settleClaims(ctx, pending); err != nil {
+		return err
+	}
+	t.sentJobsVersion = max(version, 1)
+	t.sentUnavailableReason = ""
+	return nil
 }
 
 // reportUnavailable tells the queue why the orchestrator cannot run jobs, if it has given a reason.

@@ -62,6 +62,7 @@ type Job struct {
 	Namespace      string
 	Configuration  job.Configuration // with defaults filled in
 	ConfigWarnings []string          // invalid settings; the job still runs without them
+	ClaimedName    string            // the name that it takes if NameKeeper.SettleClaim grants it
 }
 
 // RunRequest asks for a run.

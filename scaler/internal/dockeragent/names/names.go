@@ -1,4 +1,4 @@
-// Package names decides under which names the services of Compose projects are functions.
+// Package names decides under which names the services of Compose projects are functions or jobs.
 //
 // Every service has a qualified name, such as app.wiki, and at most one project has the short name, app. The queue
 // stores calls under the function's name, so that name never changes while the function serves calls. Its other name
@@ -19,14 +19,23 @@ import (
 // maxEntries is the size beyond which the services that have been gone longest are forgotten.
 const maxEntries = 10_000
 
+// jobPrefix is job.FunctionKeyPrefix, which a pure package cannot import.
+const jobPrefix = "job/"
+
+// maxJobNameLength is the longest name that job.ParseName accepts.
+const maxJobNameLength = 30
+
 // standalone takes the place of the project for a container that Compose did not create.
 const standalone = "docker"
 
 // Service identifies a service, whichever containers it has.
 type Service struct {
 	Project   string `json:"project"`
-	ShortName string `json:"shortName"`
+	ShortName string `json:"shortName"` // both names of a job start with jobPrefix
 }
+
+// IsJob reports whether the service is a job rather than a function.
+func (s Service) IsJob() bool { return strings.HasPrefix(s.ShortName, jobPrefix) }
 
 // ProjectName returns the project as users write it.
 func (s Service) ProjectName() string { return cmp.Or(s.Project, standalone) }
@@ -125,12 +134,22 @@ func (r Registry) Add(s Service, namespace string) {
 
 // qualify returns an unused qualified name. It avoids name.namespace, which already stands for the short name.
 func (r Registry) qualify(s Service, namespace string) string {
-	base := strings.TrimRight(s.ShortName+"."+strings.ToLower(s.ProjectName()), "-")
-	name := base
-	for n := 2; r.holder(name) != nil || name == s.ShortName+"."+namespace; n++ {
-		name = base + "-" + strconv.Itoa(n)
+	name := s.qualifiedName("")
+	for n := 2; r.holder(name) != nil || name == s.ShortName || name == s.ShortName+"."+namespace; n++ {
+		name = s.qualifiedName("-" + strconv.Itoa(n))
 	}
 	return name
+}
+
+// qualifiedName joins the short name, the project and suffix. A job's name has no dots and a maximum length.
+func (s Service) qualifiedName(suffix string) string {
+	project := strings.ToLower(s.ProjectName())
+	if !s.IsJob() {
+		return strings.TrimRight(s.ShortName+"."+project, "-") + suffix
+	}
+	name := s.ShortName + "--" + project
+	maxLength := len(jobPrefix) + maxJobNameLength - len(suffix)
+	return name[:min(len(name), maxLength)] + suffix
 }
 
 func (r Registry) forgetOldest() {
@@ -202,7 +221,7 @@ func (r Registry) Release(shortName, to string) (project string, err error) {
 	case len(projects) > 1:
 		return "", fmt.Errorf("the projects %s have such a service; choose one with --to", strings.Join(projects, ", "))
 	case next == nil && to != "":
-		return "", fmt.Errorf("the project %q has no such function; start it first", to)
+		return "", fmt.Errorf("the project %q has no such service; start it first", to)
 	}
 	r.takeShortName(holder)
 	if next == nil {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 // play applies steps such as "up:wiki", which concern the service app unless they end in "/service". It returns the
@@ -82,5 +84,22 @@ func TestServiceThatIsGoneLongestIsForgotten(t *testing.T) {
 	r.Add(Service{ShortName: "new"}, "default")
 	if len(r) != maxEntries+1 || r[Service{ShortName: "1"}] != nil {
 		t.Errorf("%d entries, and the oldest is %v", len(r), r[Service{ShortName: "1"}])
+	}
+}
+
+func TestQualifiedJobNamesAreValidAndUnique(t *testing.T) {
+	t.Parallel()
+	r := Registry{}
+	isTaken := map[string]bool{}
+	for length := 3; length <= maxJobNameLength; length++ {
+		for _, project := range []string{"", "photos", "photos-old", "photos-older"} {
+			s := Service{Project: project, ShortName: job.FunctionKeyPrefix + strings.Repeat("a", length)}
+			r.Add(s, "default")
+			name, err := job.ParseName(strings.TrimPrefix(r[s].FunctionName(), job.FunctionKeyPrefix))
+			if err != nil || isTaken[name] {
+				t.Errorf("%v is named %q: %v", s, name, err)
+			}
+			isTaken[name] = true
+		}
 	}
 }

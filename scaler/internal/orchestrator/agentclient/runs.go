@@ -207,7 +207,10 @@ func (r *runEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int)
 }
 
 func jobFromWire(wireJob *wire.LocalJob) (orchestrator.Job, error) {
-	decoded := orchestrator.Job{Name: wireJob.Name, Namespace: wireJob.Namespace, ConfigWarnings: wireJob.Problems}
+	decoded := orchestrator.Job{
+		Name: wireJob.Name, Namespace: wireJob.Namespace, ConfigWarnings: wireJob.Problems,
+		ClaimedName: wireJob.ClaimedName,
+	}
 	var configuration job.Configuration
 	if err := json.Unmarshal(wireJob.Configuration, &configuration); err != nil {
 		return decoded, fmt.Errorf("decode the configuration: %w", err)

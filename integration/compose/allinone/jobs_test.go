@@ -1,0 +1,107 @@
+//go:build compose
+
+package allinone
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const jobOperatorURL = "http://127.0.0.1:30031"
+
+var idPattern = regexp.MustCompile(`[0-9a-f-]{36}`)
+
+// jobService returns a job that prints text.
+func jobService(name, text, labels string) string {
+	return fmt.Sprintf(`  %s: {<<: *demo, entrypoint: [/demo-function, echo, %s], profiles: [jobs],
+    labels: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public, %s}}
+`, name, text, labels)
+}
+
+// expectJobOutput waits until a job exists, and checks what a run of it prints.
+func expectJobOutput(t *testing.T, job, want string) {
+	t.Helper()
+	awaitOutput(t, "jobs", " "+job+" ", true)
+	if got := runEdgeCommand(t, "run "+job+" --wait"); !strings.Contains(got, want) {
+		t.Fatalf("%s printed %q, want %q", job, got, want)
+	}
+}
+
+func TestJobsOfOneNameStayInTheirProjects(t *testing.T) {
+	skipUnlessFull(t)
+	startOnProxyNetwork(t, "-p", "127.0.0.1:30031:5001", "-e", "EDGE_OPERATOR_CIDRS=gateway")
+	startContainer(t, "store", "--network", "proxy", "-l", "SlimFaas/Function=true", demoImage)
+	create := func(name string) composeProject {
+		p := newProject(t, name)
+		p.write(projectHeader + jobService("backup", "from-"+name, "SlimFaas/DependsOn: store"))
+		p.compose("up", "--no-start", "backup")
+		return p
+	}
+	old := create("old")
+	expectJobOutput(t, "backup", "from-old")
+	docker(t, "rm", old.containerOf("backup"))
+	awaitOutput(t, "explain job/backup", "no run is", false)
+	wiki := create("wiki")
+	expectJobOutput(t, "backup", "from-wiki") // nothing was stored
+
+	create("photos")
+	wiki.compose("up", "--no-start", "--force-recreate", "backup") // the owner now has the newer container
+	docker(t, "restart", proxyContainer)
+	expectJobOutput(t, "backup--photos", "from-photos")
+	expectJobOutput(t, "backup", "from-wiki")
+
+	awaitOutput(t, "pause store", "paused", true)
+	accepted := docker(t, "exec", proxyContainer, "/edge", "run", "backup")
+	runID := idPattern.FindString(accepted)
+	if runID == "" {
+		t.Fatalf("the run has no ID: %s", accepted)
+	}
+	docker(t, "rm", wiki.containerOf("backup"))
+	create("blog")
+	awaitOutput(t, "resume store", "resumed", true)
+	expectJobOutput(t, "backup--blog", "from-blog")
+	awaitOutput(t, "explain job/backup", "configuration no longer exists", true)
+
+	awaitOutput(t, "names release job/backup", "let the runs finish", true)
+	wiki.compose("up", "--no-start", "backup")
+	eventually(t, "the stored run ends in its own project", func() error {
+		body := runCommand(t, "", "curl", "-sS", jobOperatorURL+"/job/backup/"+runID+"?wait=5s")
+		if !strings.Contains(body, "from-wiki") {
+			return fmt.Errorf("it is %s", body)
+		}
+		return nil
+	})
+	const schedules = jobOperatorURL + "/job-schedules/backup"
+	schedule := runCommand(t, "", "curl", "-sSf", schedules, "-H", "Content-Type: application/json",
+		"-d", `{"Schedule": "0 0 1 1 *"}`)
+	awaitOutput(t, "names release job/backup", "DELETE /job-schedules/backup/ID", true)
+	runCommand(t, "", "curl", "-sSf", "-X", "DELETE", schedules+"/"+idPattern.FindString(schedule))
+	docker(t, "rm", wiki.containerOf("backup"))
+	awaitOutput(t, "names release job/backup", "choose one with --to", true)
+	awaitOutput(t, "names release job/backup --to photos", "now belongs to the project photos", true)
+	awaitOutput(t, "explain job/backup", "no run is", true)
+	expectJobOutput(t, "backup", "from-photos")
+	expectJobOutput(t, "backup--photos", "from-photos")
+}
+
+func TestFollowingTheAdviceAboutJobs(t *testing.T) {
+	skipUnlessFull(t)
+	startOnProxyNetwork(t)
+	file := projectHeader + jobService("report", "first", "")
+	p := startProject(t, "jobs", strings.Replace(file, "profiles: [jobs],", "", 1))
+	awaitOutput(t, "explain job/report", "add profiles: [jobs]", true)
+	p.write(file)
+	p.followAdvice("job/report", "docker compose up --no-start --force-recreate report")
+	expectJobOutput(t, "report", "first")
+	awaitOutput(t, "explain job/report", "was started", false)
+
+	p.write(file + jobService("other", "second", "app: report"))
+	p.compose("up", "--no-start", "other")
+	awaitOutput(t, "explain job/report", "give it a unique name with the label app", true)
+	p.write(file + jobService("other", "second", "app: summary"))
+	p.compose("up", "--no-start", "other")
+	expectJobOutput(t, "summary", "second")
+	awaitOutput(t, "explain job/report", "is ignored", false)
+}
