@@ -3,6 +3,7 @@
 package edgetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -56,6 +57,8 @@ type Config struct {
 	// BusyThreshold is the fraction of time that an event loop may spend working before another loop is
 	// started. Zero means the default.
 	BusyThreshold float64
+	// MaxPendingPerFunction and MaxPendingTotal limit the requests that wait for a replica. Zero means 10.
+	MaxPendingPerFunction, MaxPendingTotal int
 }
 
 // Start starts an edge that runs until the test ends. It has one function, "app", with a ready replica at each of
@@ -68,7 +71,8 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	e.Functions = replica.NewSet(e.LoadTracker)
 	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
-		EdgeName: "edge-0", Epoch: e.Functions.Epoch, MaxPendingPerFunction: 10, MaxPendingTotal: 10, CallerQuota: quotaRule,
+		EdgeName: "edge-0", Epoch: e.Functions.Epoch, CallerQuota: quotaRule,
+		MaxPendingPerFunction: cmp.Or(config.MaxPendingPerFunction, 10), MaxPendingTotal: cmp.Or(config.MaxPendingTotal, 10),
 		Publish: func(*wire.Wake) error { return nil },
 	})
 	e.Functions.OnAvailable = waker.RetryPending

@@ -34,6 +34,44 @@ func TestRaisingTheAdvisedLimitAdmitsTheConnection(t *testing.T) {
 	}
 }
 
+func TestRaisingTheParkedLimitsLetsTheConnectionWait(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		perFunction, total int
+		advice             string
+	}{{1, 2, "raise EDGE_PARKED_PER_FUNCTION"}, {2, 1, "or EDGE_PARKED_TOTAL"}, {2, 2, ""}} {
+		f := start(t, edgetest.Config{MaxPendingPerFunction: c.perFunction, MaxPendingTotal: c.total})
+		grant := tcpGrant(t)
+		db := f.open(record("db", 0, grant))
+		f.dial(internal, grant.Port)
+		f.eventually("the first connection waits", func() bool { return db.Load().Pending() == 1 })
+		second := f.dial(internal, grant.Port)
+		if c.advice != "" {
+			f.expectDropped(second, c.advice)
+			continue
+		}
+		f.eventually("both connections wait", func() bool { return db.Load().Pending() == 2 })
+		f.apply(record("db", startEcho(t).port, grant))
+		f.expect(second, greeting)
+	}
+}
+
+func TestRaisingTheTimeoutOutlastsASlowStart(t *testing.T) {
+	t.Parallel()
+	f := start(t, edgetest.Config{})
+	raised := tcpGrant(t)
+	db := f.open(record("raised", 0, raised), "Configuration", `{"DefaultSync": {"HttpTimeout": 600}}`)
+	waiting := f.dial(internal, raised.Port)
+	f.eventually("the connection waits", func() bool { return db.Load().Pending() == 1 })
+
+	short := tcpGrant(t)
+	f.open(record("short", 0, short), "Configuration", `{"DefaultSync": {"HttpTimeout": 1}}`)
+	f.expectDropped(f.dial(internal, short.Port), "raise DefaultSync.HttpTimeout")
+
+	f.apply(record("raised", startEcho(t).port, raised))
+	f.expect(waiting, greeting)
+}
+
 func TestFollowingTheAdviceAboutAnnotations(t *testing.T) {
 	t.Parallel()
 	f := start(t, edgetest.Config{})

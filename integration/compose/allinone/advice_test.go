@@ -12,6 +12,9 @@ import (
 	"testing"
 )
 
+// dependsOnLabel is what Compose makes of depends_on since version 2.
+const dependsOnLabel = `com.docker.compose.depends_on: "NAME:service_started:false"`
+
 // adviceCases are services about which the Docker agent gives advice. «a|b» stands for a before the advice is followed,
 // and for b afterwards. NAME is the function's name.
 var adviceCases = []struct{ name, advice, services string }{
@@ -37,6 +40,8 @@ var adviceCases = []struct{ name, advice, services string }{
     labels: {<<: *fn, SlimFaas/ReplicasAtStart: "2"«|, SlimFaas/CloneSharedVolumes: "true"»}}`},
 	{"idlecheck", "did you mean contains?",
 		`NAME: {<<: *demo, labels: {<<: *fn, SlimFaas/IdleCheck: '{"path": "/health", "«C|c»ontains": "OK"}'}}`},
+	{"needed", "make client a function", `NAME: {<<: *demo, labels: *fn}
+  client: {<<: *demo, depends_on: [NAME], labels: {` + dependsOnLabel + `«|, <<: *fn»}}`},
 	{"private-db", "leave it on its private network", `NAME: {<<: *demo, networks: [default], labels: *fn}
   NAME-app: {<<: *demo, networks: [default, proxy], labels: {<<: *fn«|, SlimFaas/DependsOn: NAME»}}`},
 	{"probed-db", "a healthcheck: instead", `NAME: {<<: *demo, networks: [default], labels: {<<: *fn«,
@@ -70,6 +75,16 @@ func TestFollowingTheAgentsAdvice(t *testing.T) {
 			awaitOutput(t, "explain "+c.name, c.advice, false)
 		})
 	}
+	t.Run("minimum", func(t *testing.T) {
+		file := projectHeader + strings.ReplaceAll(`  NAME: {<<: *demo, labels: {<<: *fn«|, SlimFaas/ReplicasMin: "1"»}}
+  user: {<<: *demo, depends_on: [NAME], labels: {`+dependsOnLabel+`}}`, "NAME", "minimum")
+		p := startProject(t, "minimum", alternativesPattern.ReplaceAllString(file, "$1"))
+		awaitOutput(t, "explain minimum", `or set SlimFaas/ReplicasMin: "1" here`, true)
+		p.awaitState("minimum", "exited")
+		p.apply(alternativesPattern.ReplaceAllString(file, "$2"))
+		awaitOutput(t, "explain minimum", "is not a function", false)
+		eventually(t, "the service reaches it", p.connectionCheck("user", "minimum:8080"))
+	})
 	t.Run("rm", func(t *testing.T) {
 		args := []string{"--network", "proxy", "-l", "SlimFaas/Function=true", "-l", "app=rm", demoImage}
 		id := docker(t, append([]string{"run", "-d", "--rm"}, args...)...)
@@ -115,4 +130,39 @@ func TestFollowingTheAdviceOfTCPPorts(t *testing.T) {
 			t.Errorf("the port is also published on %s", host)
 		}
 	}
+}
+
+// connectionCheck returns a check that a service reaches a demo function at address.
+func (p composeProject) connectionCheck(service, address string) func() error {
+	return func() error {
+		return exec.CommandContext(p.t.Context(), "docker", "exec", p.containerOf(service),
+			"/demo-function", "health", "http://"+address+"/health").Run()
+	}
+}
+
+func TestFollowingTheAdviceAboutLowPortsAndGroups(t *testing.T) {
+	skipUnlessFull(t)
+	startOnProxyNetwork(t, "-e", "EDGE_LISTEN_PORTS=1023,1024", "--sysctl", "net.ipv4.ip_unprivileged_port_start=1024")
+	file := func(labels string) string {
+		return projectHeader + `  holder: {<<: *demo, labels: {SlimFaas/Function: "true", SlimFaas/ExclusiveGroup: gpu}}
+  target: {<<: *demo, labels: {<<: *fn, ` + labels + "}}"
+	}
+	p := startProject(t, "group", file("SlimFaas/Listen: 1023/tcp"))
+	awaitOutput(t, "explain target", "choose one above 1023", true)
+
+	p.apply(file("SlimFaas/Listen: 1024/tcp, SlimFaas/ExclusiveGroup: gpu"))
+	p.awaitState("target", "exited")
+	eventually(t, "the holder has the group", helloCheck(t, "holder"))
+	connect := p.connectionCheck("holder", proxyContainer+":1024")
+	eventually(t, "the holder's connection is refused", func() error {
+		err := connect()
+		if out := runEdgeCommand(t, "explain target"); err == nil || !strings.Contains(out, "cannot share a") {
+			return fmt.Errorf("explain says: %s", out)
+		}
+		return nil
+	})
+
+	p.apply(file("SlimFaas/Listen: 1024/tcp"))
+	p.awaitState("target", "exited")
+	eventually(t, "the connection wakes the target", connect)
 }
