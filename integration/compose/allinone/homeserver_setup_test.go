@@ -145,8 +145,19 @@ func (h *homeServer) up(s *site) {
 	s.isUp = true
 }
 
+// down removes a project. Compose 1 stops the containers that run when it begins, and removes only stopped ones. It
+// misses one that a call wakes in between, and must then be repeated.
 func (h *homeServer) down(s *site) {
-	h.compose(s.name, "down")
+	command := exec.CommandContext(h.t.Context(), "sh", "-c", "$COMPOSE down")
+	command.Dir = filepath.Join(h.dir, s.name)
+	if out, err := command.CombinedOutput(); err != nil {
+		missedWake := strings.Contains(string(out), "has active endpoints")
+		if !missedWake || !strings.HasPrefix(h.compose(s.name, "version", "--short"), "1.") {
+			h.t.Fatalf("down: %v\n%s", err, out)
+		}
+		h.t.Logf("a call woke %s during down; repeating it", s.name)
+		h.compose(s.name, "down")
+	}
 	s.isUp = false
 }
 
