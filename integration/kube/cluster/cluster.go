@@ -34,6 +34,10 @@ const (
 	apiServerServiceIP = "10.96.0.1"
 	nodeName           = "node1"
 	cniBinDir          = "/usr/lib/cni"
+
+	// bridgeMAC is fixed, because a bridge otherwise borrows the address of one pod's link. When that pod goes, the
+	// others lose their gateway until their ARP entries expire.
+	bridgeMAC = "02:00:0a:f4:00:01"
 )
 
 // Options configures a cluster.
@@ -209,7 +213,8 @@ func (c *Cluster) LogTails(maxBytesPerLog int) string {
 func (c *Cluster) createBridge(ctx context.Context) error {
 	_ = runCommand(ctx, "ip", "link", "del", bridgeName) // left by an earlier run
 	for _, args := range [][]string{
-		{"ip", "link", "add", bridgeName, "type", "bridge"}, {"ip", "addr", "add", HostIP + "/24", "dev", bridgeName},
+		{"ip", "link", "add", bridgeName, "address", bridgeMAC, "type", "bridge"},
+		{"ip", "addr", "add", HostIP + "/24", "dev", bridgeName},
 		{"ip", "link", "set", bridgeName, "up"},
 		// Accept the pods' traffic explicitly, because dockerd, if it is running, makes the host drop
 		// forwarded packets by default.

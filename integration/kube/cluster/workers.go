@@ -66,6 +66,7 @@ ip link set lo up
 ip addr add "$address/24" dev eth0
 ip link set eth0 up
 ip route add default via "$gateway"
+ip link add ` + bridgeName + ` address ` + bridgeMAC + ` type bridge
 containerd --config "$dir/containerd/config.toml" &
 until ctr --address "$dir/containerd/c.sock" version >/dev/null 2>&1; do sleep .2; done
 kube-proxy --config="$dir/proxy.yaml" &
