@@ -114,7 +114,7 @@ func TestHelmInProduction(t *testing.T) {
 		return "/async-calls/" + header.Get("SlimFaas-Element-Id")
 	}
 	callInBackup := enqueueDelayed()
-	op.runDocBlock(operationsPage, "/queue backup")
+	op.runDocBlock(operationsPage, "-- /queue backup")
 	callAfterBackup := enqueueDelayed()
 	op.runDocBlock(operationsPage, "restore-queue.sh")
 	op.waitForQueue(5)
