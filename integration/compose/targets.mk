@@ -27,7 +27,8 @@ e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker
 	  go test -c -tags compose -o $(root)/bin/allinone-e2e.test ./compose/allinone
 	@cd integration/compose && engine=$$(docker version >/dev/null 2>&1 || echo ./engine.sh); \
 	if [ -z "$$engine" ] || [ -n "$${SLIMFAAS_FULL:-}$${ENGINE_DIR:-}" ]; then \
-	  exec $$engine bash -euc '$(images_of_bin) && $(STACK_TESTS) && $(ALLINONE_TESTS)'; fi; \
+	  exec $$engine bash -euc '$(images_of_bin); status=0; ($(STACK_TESTS)) || status=1; \
+	    $(ALLINONE_TESTS) && exit $$status'; fi; \
 	$(MAKE) -C $(root) --no-print-directory --jobs=2 --keep-going --output-sync compose-allinone compose-stack
 	@$(if $(RUN),,$(MAKE) --no-print-directory e2e-podman)
 .PHONY: compose-allinone compose-stack
