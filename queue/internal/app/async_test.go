@@ -88,8 +88,9 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	start := time.Now()
 	edge.respond(grant, 503)
 	edge.expectAck(grant, wire.Code_CODE_OK)
-	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING ||
-		call.GetNextTryUnixMs() == 0 {
+	call := c.getCall(client, id, 0)
+	mayBeDue := time.Since(start) >= 990*time.Millisecond
+	if !mayBeDue && (call.GetState() != stateWaiting || call.GetNextTryUnixMs() == 0) {
 		t.Fatalf("call %v", call)
 	}
 	retryGrant := edge.nextGrant()

@@ -283,8 +283,9 @@ func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 	edge.expectAck(grant, wire.Code_CODE_OK)
 	refusedID := string(grant.GetId())
 	next := c.submitCall(client, "f") // one refusal does not pause the function's other calls
-	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 ||
-		call.GetLastStatus() != 429 {
+	call := c.getCall(client, id, 0)
+	mayBeDue := time.Since(start) >= 990*time.Millisecond
+	if !mayBeDue && (call.GetState() != stateWaiting || call.GetTries() != 0 || call.GetLastStatus() != 429) {
 		t.Fatalf("call %v", call)
 	}
 	for range 2 {

@@ -91,6 +91,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = n.Stop(context.Background()) }()
+	addedAt := time.Now()
 	if err := leader.AddNonvoter(t.Context(), config.Members[0], leader.Membership().Version); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,9 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	// The identity file says to which node a data directory belongs. Its IsNewNode field records that the
 	// node was added to the cluster, as opposed to replacing a voter that lost its directory.
 	identity, found, err := disk.ReadIdentity(config.Dir)
-	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
+	const minRefillDuration = 2 * time.Second // as in package admission; the end of the refill clears IsNewNode
+	isRefilled := !identity.IsRefilling && time.Since(addedAt) >= minRefillDuration
+	if err != nil || !found || identity.NodeName != "queue-9" || (!identity.IsNewNode && !isRefilled) {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)
 	}
 	if member, voter := n.OwnMembership(); !member || voter {
