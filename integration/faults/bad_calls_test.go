@@ -73,8 +73,13 @@ func TestChaosBadCallsHarmNoOthers(t *testing.T) {
 		})
 	}
 	waitForStall(true)
-	cli := harness.NewCLI(t, c)
-	cli.Run("doctor", 1, "responds that it is busy")
-	cli.Run("pause shop", 0, "")
+	// The metric may still have shown an earlier stall, which the last dead letter has ended.
+	c.Eventually(time.Minute, "doctor reports the stall", func() error {
+		if out, status := runSlimfaas(t, c, "doctor"); status != 1 || !strings.Contains(out, "responds that it is busy") {
+			return fmt.Errorf("exit status %d:\n%s", status, out)
+		}
+		return nil
+	})
+	harness.NewCLI(t, c).Run("pause shop", 0, "")
 	waitForStall(false)
 }

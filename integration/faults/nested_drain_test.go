@@ -63,6 +63,13 @@ func TestRequestCallsItsOwnFunctionDuringDrain(t *testing.T) {
 
 // checkCallBetweenMembers expects that the holder is refused what only its own stop could bring about.
 func checkCallBetweenMembers(t *testing.T, c *cluster.Cluster) {
+	callMember(t, c, 0, "gpu-rival", "")
+	c.Eventually(time.Minute, "edge 1 can recognize the holder's calls", func() error {
+		if _, body, err := c.Get(1, "/status-function/gpu-rival"); !strings.Contains(string(body), `"NumberReady":1`) {
+			return fmt.Errorf("%s %w", body, err)
+		}
+		return nil
+	})
 	for _, called := range []string{"gpu", "gpu-ui"} {
 		path := strings.TrimPrefix(chainURL(c, "gpu-rival", called), c.URL(0))
 		start := time.Now()

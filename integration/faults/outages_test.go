@@ -57,6 +57,7 @@ func TestWhatKeepsWorkingInEachOutage(t *testing.T) {
 		})
 	}
 	expect("an outage", "/function/awake/", http.StatusOK, "")
+	harness.WaitForReadyReplicas(c, "awake", 1) // until then, the edge may have only a hint, which expires
 
 	leader := c.ScalerLeader(0)
 	c.Kill(leader)

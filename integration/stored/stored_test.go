@@ -123,7 +123,7 @@ func (s *stack) verifyContents(index fixtureIndex) {
 		if strings.HasPrefix(path, "/explain/") || strings.HasPrefix(path, "/async-calls/") {
 			// A newly elected scaler needs a moment before it serves /explain, and to publish the function table,
 			// from which a call's MaxTries comes.
-			_ = cluster.Poll(s.t.Context(), 15*time.Second, func() error {
+			_ = cluster.Await(s.t.Context(), 15*time.Second, func() error {
 				if diff := diffJSON("", index.Responses[path], s.getJSON(path)); len(diff) > 0 {
 					return errors.New(diff[0])
 				}
