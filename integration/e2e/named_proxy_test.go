@@ -73,8 +73,8 @@ func TestProxyTrustedByName(t *testing.T) {
 	await(dnsChangeLimit, visitor, newURL+"open/", seenAsVisitor)
 	await(dnsChangeLimit, successor, directURL, redirected)
 	elapsed := time.Since(changedAt)
-	if elapsed > dnsChangeLimit {
-		t.Errorf("the change took %s, want at most %s", elapsed, dnsChangeLimit)
+	if limit := testkit.Stretch(dnsChangeLimit); elapsed > limit {
+		t.Errorf("the change took %s, want at most %s", elapsed, limit)
 	}
 	load.mayRedirect.Store(false)
 	load.awaitRequests(t)

@@ -23,6 +23,8 @@ func testStreamBacklog(s streamClient) {
 	s.on(plainEdge, asExternal).expect(http.StatusNotFound, "POST /publish-stream/backlog") // it has stayed private
 	s.awaitAcknowledged("backlog", "joiner", s.publish("/publish-stream/backlog"))
 	s.await(http.StatusNoContent, "PUT /pause/joiner")
+	// The queue and the other edges may learn of the pause later, and deliver for as long as there is a replica.
+	s.await(http.StatusOK, "GET /explain/joiner", `"Wanted":0,"Ready":0,"Starting":0,"Draining":0`)
 	s.publishMany("/publish-stream/backlog", 120)
 	middle := s.publish("/publish-stream/backlog")
 	s.publishMany("/publish-stream/backlog", 280)

@@ -34,6 +34,7 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 		{Name: "back", DebugURL: "http://" + address},
 		{Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
 	}, func(c *cluster.Cluster, _ harness.Records) {
+		start := time.Now()
 		time.AfterFunc(time.Second, func() {
 			if reopenedListener, err := net.Listen("tcp", address); err != nil {
 				t.Error(err)
@@ -41,7 +42,6 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 				_ = functionServer.Serve(reopenedListener)
 			}
 		})
-		start := time.Now()
 		if status, body, err := c.Do(0, "POST", "/function/back/x", nil, []byte("hello")); err != nil || status != 200 ||
 			string(body) != "hello" {
 			t.Errorf("a call while the replica was away: %d %s, %v", status, body, err)

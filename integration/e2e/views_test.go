@@ -58,13 +58,18 @@ func expectPattern(t *testing.T, text, pattern string) {
 	}
 }
 
+func newCommand(ctx context.Context, cli harness.CLI, commandLine string) *exec.Cmd {
+	command := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "slimfaas"), strings.Fields(commandLine)...)
+	command.Dir = cli.Dir
+	return command
+}
+
 // followCommand starts a command. awaitLine reads its output up to a line that matches a pattern, and returns the
 // lines before that.
 func followCommand(t *testing.T, cli harness.CLI, commandLine string) (awaitLine func(pattern string) []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	command := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "slimfaas"), strings.Fields(commandLine)...)
-	command.Dir = cli.Dir
+	command := newCommand(ctx, cli, commandLine)
 	out, err := command.StdoutPipe()
 	harness.Must(t, err)
 	command.Stderr = command.Stdout
@@ -139,7 +144,12 @@ func testUnreadStream(t *testing.T, c *cluster.Cluster, cli harness.CLI) {
 	cli.Run("streams", 0, hint)
 	awaitNote := func(want bool) {
 		c.Eventually(20*time.Second, fmt.Sprint("doctor has a note: ", want), func() error {
-			if out := cli.Run("doctor --ignore disk-filling,no-api-keys", 0, ""); strings.Contains(out, hint) != want {
+			// A slow start in another subtest makes doctor fail for a moment.
+			out, err := newCommand(t.Context(), cli, "doctor --ignore disk-filling,no-api-keys").Output()
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			if strings.Contains(string(out), hint) != want {
 				return fmt.Errorf("it prints %s", out)
 			}
 			return nil

@@ -51,8 +51,7 @@ func TestWakeGroupSleepsDespiteItsOwnConnections(t *testing.T) {
     health: {none: true}
     annotations: {%[2]s}
 `, port, "SlimFaas/WakeGroup: a, SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1")}))
-	up.awaitOutput("worker is asleep")
-	up.WaitUntilAsleep(waitTimeout)
+	up.awaitSleeps("", 2) // while the worker is still stopping, a connection counts as its own
 	before := up.Output()
 	runClient(t, up, up.dir, "redis-cli", "-p", port, "lpush", "work", "first-job")
 	up.awaitOutput(`worker \| first-job`)

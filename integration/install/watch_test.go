@@ -147,6 +147,7 @@ func TestWatchClosesWebSockets(t *testing.T) {
 	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
 	up.Get("/", "version 1")
+	up.awaitOutput("chat is awake") // until `up` knows that, it ignores a save
 	openWebSocket(t, up)
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(webSocketApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -182,6 +183,7 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	}
 	web := call("web")
 	db := call("db")
+	up.awaitOutput("web is awake") // until `up` knows that, it ignores a save
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(signalApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
