@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
@@ -69,6 +70,10 @@ func (p *peerCoordinator) runAdmission(ctx context.Context) {
 // the log). Leaving Refilling (the directory was lost) or NewlyAdded (a new member) records on disk that the
 // node has caught up, and always leads to Admitted. Any other state simply changes to next.
 func (n *Node) leaveAdmissionState(current, next admission.State) error {
+	if next == admission.Admitted && n.disk.Level() < disk.LevelHaltLog {
+		// If the log is damaged from now on, only these records show that there are members to rejoin.
+		n.peerCoordinator.saveRecords()
+	}
 	switch current {
 	case admission.Empty:
 		return n.bootstrapCluster()

@@ -147,6 +147,13 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		startedAt := time.Now()
 		c.start(victim)
 		c.waitForAdmission()
+		withoutLog := t.TempDir()
+		for _, file := range []string{"member", peersFile} {
+			replaceFile(t, filepath.Join(withoutLog, file), filepath.Join(dir, file))
+		}
+		if err := CheckOtherMember(withoutLog, c.configs[victim].Name, nil); err != nil {
+			t.Errorf("%s: could not rejoin again if the log were lost now: %v", name, err)
+		}
 		c.waitForEqualStates()
 		t.Logf("%s: refused, rejoined after %v", name, time.Since(startedAt).Round(10*time.Millisecond))
 		c.mustPropose(acceptCallCommands(uint64(10_000+startedAt.UnixNano()), nil))

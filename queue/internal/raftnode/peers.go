@@ -50,6 +50,7 @@ type peerCoordinator struct {
 	// rejects a leader's message.
 	recheckMembership notify.Signal
 
+	saveMu      sync.Mutex // serializes saveRecords
 	mu          sync.Mutex // guards admission and lastServers
 	admission   admission.Node
 	lastServers []admission.Server // as of the last setMembers
@@ -450,6 +451,8 @@ func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 
 // saveRecords writes the peer records to peersFile if they have changed.
 func (p *peerCoordinator) saveRecords() {
+	p.saveMu.Lock()
+	defer p.saveMu.Unlock()
 	p.mu.Lock()
 	changed, records := p.admission.HasUnsavedRecords, p.admission.PeerRecords()
 	p.admission.HasUnsavedRecords = false
