@@ -26,7 +26,6 @@ const (
 	composeProject   = "com.docker.compose.project"
 	composeService   = "com.docker.compose.service"
 	composeNumber    = "com.docker.compose.container-number"
-	composeReplace   = "com.docker.compose.replace" // on a recreated container
 	composeOneOff    = "com.docker.compose.oneoff"
 	composeDependsOn = "com.docker.compose.depends_on" // Compose v2: db:service_healthy:false,…
 	composeReplaces  = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another

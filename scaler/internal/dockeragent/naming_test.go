@@ -168,7 +168,7 @@ func TestUpgradeTellsStoppedDuplicateFromSleepingOwner(t *testing.T) {
 		d.previousAgent = previousAgent{startedAt: ago(test.agentStarted), savedAt: ago(test.saved)}
 		d.savedStartTimes = map[string]time.Time{"older-app": {}, "newer-app": {}}
 		addSleepingService(d, "older", "app")
-		addSleepingService(d, "newer", "app", composeReplace, test.replaces)
+		addSleepingService(d, "newer", "app", composeReplaces, test.replaces)
 		older := d.workloadByContainer["older-app"].primaryContainer()
 		older.createdAt = ago(100)
 		older.state.Status = plan.Running
