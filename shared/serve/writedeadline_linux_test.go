@@ -50,15 +50,10 @@ func TestWriteDeadlineSlidesWhileClientReads(t *testing.T) {
 				client = tls.Client(client, config)
 			}
 			_, _ = io.WriteString(client, getRequest)
-			var scheduled time.Duration
 			for start := time.Now(); time.Since(start) < 2*timeout; <-time.After(timeout / 10) {
 				if _, err := io.CopyN(io.Discard, client, 64<<10); err != nil || len(writeErr) > 0 {
-					if lag := time.Since(start) - scheduled; lag > timeout/2 {
-						t.Skipf("the machine delayed the reader by %v, so it was not steady", lag)
-					}
 					t.Fatalf("a steady reader was cut after %v: %v", time.Since(start), err)
 				}
-				scheduled += timeout / 10
 			}
 			select {
 			case err := <-writeErr:

@@ -19,15 +19,10 @@ func TestSteadySlowReaderIsNotDisconnected(t *testing.T) {
 		_, _ = io.WriteString(s.replica, "2000000\r\n")
 		_, _ = s.replica.Write(make([]byte, 0x2000000))
 	}()
-	var scheduled time.Duration
 	for start := time.Now(); time.Since(start) < 2*timeout; <-time.After(timeout / 10) {
 		if _, err := io.CopyN(io.Discard, s.body, 64<<10); err != nil || s.LoadTracker.ActiveCount() == 0 {
-			if lag := time.Since(start) - scheduled; lag > timeout/2 {
-				t.Skipf("the machine delayed the reader by %v, so it was not steady", lag)
-			}
 			t.Fatalf("the call was aborted after %v: %v", time.Since(start), err)
 		}
-		scheduled += timeout / 10
 	}
 	s.waitForLogLine(t, "aborted=true")
 }
