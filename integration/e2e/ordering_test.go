@@ -15,7 +15,7 @@ import (
 )
 
 func TestOrderingKeysAndRateLimit(t *testing.T) {
-	t.Parallel()
+	parallelAfterSharedCluster(t)
 	records := harness.NewRecords(t)
 	configured := func(name, fields string) harness.Function {
 		return harness.Function{Name: name, Annotations: map[string]string{

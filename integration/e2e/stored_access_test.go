@@ -12,7 +12,7 @@ import (
 // Access to stored calls, messages and hosts follows the current functions, also if these change while SlimFaas is
 // down.
 func TestStoredAccessAcrossRestart(t *testing.T) {
-	t.Parallel()
+	parallelAfterSharedCluster(t)
 	records := harness.NewRecords(t)
 	var c *cluster.Cluster
 	state := t.TempDir()

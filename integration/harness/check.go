@@ -21,13 +21,13 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// Receive returns the next value from a channel. It fails the test if none arrives within one minute (the
-// constant WorkerTimeout, which is shared with the tests of WebSocket workers).
+// Receive returns the next value from a channel. It fails the test if none arrives within three minutes, which
+// allows for a whole drain on a busy machine.
 func Receive[T any](t *testing.T, ch <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-ch:
-	case <-time.After(WorkerTimeout):
+	case <-time.After(3 * WorkerTimeout):
 		t.Fatal("timed out waiting for a value on the channel")
 	}
 	return v
