@@ -11,15 +11,35 @@ export const search = {
           const words = name.split(/_+|(?<=[a-z])(?=[A-Z][a-z])/);
           return words.length > 1 && name !== "SlimFaas" ? [name, ...words] : [name];
         }),
-        // Readers type questions, so drop the words that every question has, and the plural.
         processTerm: (term) => {
-          const filler = /^(an?|and|are|can|do|does|for|how|i|in|is|it|my|of|on|or|slimfaas|the|to|what|when|with)$/i;
-          return filler.test(term) ? null : term.toLowerCase().replace(/(?<=\w\w[^s])s$/, "");
+          const word = term.toLowerCase();
+          // Readers type questions, so drop the words that every question has, and the remains of "it's" and "won't".
+          const stopWords = " a an and are be can do does for has have how i if in is it its my of on or s should" +
+            " slimfaas t that the there this to what when which why will with you your ";
+          if (stopWords.includes(` ${word} `)) return null;
+          if (word === "https") return word;
+          const abbreviations = new Map([
+            ["cert", "certificate"], ["certs", "certificate"], ["dlq", "dead letter"], ["k8s", "kubernetes"],
+            ["pdb", "poddisruptionbudget"], ["timezone", "time zone"],
+          ]);
+          // Reduce "stops", "stopped" and "stopping" to one stem.
+          return (abbreviations.get(word) ?? word).split(" ").map((part) => part
+            .replace(/(?<=\w\w)ie[sd]$/, "y")
+            .replace(/(?<=\w\w[^s])s$/, "")
+            .replace(/(?<=\w{3})(ing|ed|e)$/, "")
+            .replace(/(?<=\w\w)([bgmnpt])\1$/, "$1"));
         },
       },
       searchOptions: {
-        fuzzy: (term) => (term.length > 5 ? 0.2 : false),
-        prefix: true,
+        fuzzy: (term) => (term.length > 5 ? 1 : false),
+        prefix: (term, i, terms) => term.length > 3 || i === terms.length - 1,
+        // The references and the upgrade table mention nearly every word, and would displace the guides. They rank
+        // lower, except for the name of a setting, metric, annotation, command or problem.
+        boostDocument: (id, term, { title }) => {
+          if (!/\/reference\/|\/configuration\.html|#steps-by-version/.test(id)) return 1;
+          if (term.includes("_")) return 1.3;
+          return /\/(annotations|cli|problems)\.html/.test(id) && title.toLowerCase().includes(term) ? 1 : 0.7;
+        },
         boost: { title: 3, text: 2, titles: 1.5 },
       },
     },
