@@ -90,8 +90,7 @@ var functionURLPattern = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-
 // tcpURLPattern matches the line for a function that has only TCP ports, and captures its name and first URL.
 var tcpURLPattern = regexp.MustCompile(`^(\S+) starts with .*: (tcp://\S+)`)
 
-// startMu makes parallel tests start their stacks in turn, because stacks that start at the same moment may choose
-// the same entry port.
+// startMu makes parallel tests start their stacks in turn, which limits the load on the machine.
 var startMu sync.Mutex
 
 // Up runs `slimfaas up` in dir and waits until it prints the application's URL. The test's cleanup calls

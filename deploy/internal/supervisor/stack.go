@@ -185,7 +185,14 @@ func choosePortsWithFallback(state stateDir, o Options, block *ports.Block) (por
 	c := &o.Manifest.Cluster
 	var firstBusy, busy *ports.BusyError
 	for retries := 0; ; retries++ {
-		assignedPorts, err := choosePorts(state, o.Manifest, block, o.DockerDriverDir != "")
+		var assignedPorts ports.Assignments
+		var err error
+		if o.AcceptClients {
+			err = block.Claim(c.EntrypointPort, c.Edges, "the entry point")
+		}
+		if err == nil {
+			assignedPorts, err = choosePorts(state, o.Manifest, block, o.DockerDriverDir != "")
+		}
 		switch {
 		case err == nil && firstBusy != nil:
 			return assignedPorts, []string{

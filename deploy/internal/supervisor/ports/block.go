@@ -1,6 +1,7 @@
 package ports
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"os"
@@ -70,6 +71,24 @@ func checkPrivateDir(dir string) error {
 		return fmt.Errorf("%s records which ports are in use, so it must be a directory owned by user %d that nobody else "+
 			"can write to; it is owned by user %d and has mode %o: remove it, or set TMPDIR to a directory of your own",
 			dir, os.Getuid(), stat.Uid, stat.Mode)
+	}
+	return nil
+}
+
+// Claim reserves count ports from first on. It returns a BusyError if another stack has reserved one of them, even
+// if that stack is still starting and does not listen yet.
+func (b *Block) Claim(first, count int, neededBy string) error {
+	if err := b.portLocks.open(); err != nil {
+		return err
+	}
+	for port := first; port < first+count; port++ {
+		if !b.portLocks.setLock(port, unix.F_WRLCK) {
+			holder := cmp.Or(DescribeListener(port), "another SlimFaas stack")
+			return &BusyError{Port: port, NeededBy: neededBy, Holder: holder}
+		}
+		if !isFree(port) { // AssignPorts reports it
+			b.portLocks.setLock(port, unix.F_UNLCK)
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package ports
 
 import (
+	"errors"
 	"net"
 	"path/filepath"
 	"testing"
@@ -44,6 +45,21 @@ func TestAssignPortsUsesPreferredOrNextFreePort(t *testing.T) {
 	// from their preferred ports in turns, one port at a time, so process "b" reaches 19634 before process
 	// "a" does.
 	expectPorts("while another stack has reserved the ports", mustReserveBlock(t, path+"2"), path+"2", 19635, 19634)
+}
+
+func TestStacksThatStartTogetherDoNotShareAnEntryPort(t *testing.T) {
+	t.Parallel()
+	first, second := mustReserveBlock(t, t.TempDir()), mustReserveBlock(t, t.TempDir())
+	if err := first.Claim(19781, 2, "edges"); err != nil {
+		t.Fatal(err)
+	}
+	err := second.Claim(19782, 1, "edges")
+	if busy, ok := errors.AsType[*BusyError](err); !ok || busy.Port != 19782 {
+		t.Errorf("a port on which the first stack does not listen yet: %v", err)
+	}
+	if err := second.Claim(19783, 1, "edges"); err != nil {
+		t.Errorf("the next port: %v", err)
+	}
 }
 
 // A legacy port is the arbitrary port that a listener had before it had a preferred one. It stays assigned,
