@@ -21,7 +21,8 @@ processes:
 		report = strings.Join(strings.Fields(report), " ")
 		return strings.Contains(report, "helper process")
 	}
-	waitUntil(waitTimeout, isReported)
+	// Each restart replaces the cause.
+	waitUntil(waitTimeout, func() bool { return isReported() && strings.Contains(report, "no input.css") })
 	wantSubstrings(t, report, "styles has crashed", "exit status 3", "no input.css", "`slimfaas logs styles`")
 	if strings.Contains(report, "migrate") {
 		t.Errorf("a process that has finished is reported: %s", report)

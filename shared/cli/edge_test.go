@@ -1,6 +1,10 @@
 package cli_test
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/shared/cli"
@@ -20,5 +24,25 @@ func TestNewEdgeParsesAddress(t *testing.T) {
 		if got != want {
 			t.Errorf("%s is %q, want %q", address, got, want)
 		}
+	}
+}
+
+func TestLogsFallBackToFilesWhileTheQueueIsUnavailable(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/job/") {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		http.NotFound(w, r)
+	}))
+	defer server.Close()
+	edge, err := cli.NewEdge(server.URL, "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer edge.Close()
+	if err := edge.Logs(t.Context(), io.Discard, cli.Logs{Name: "styles"}); !cli.IsLogsUnavailable(err) {
+		t.Errorf("got %v, want an error that allows the fallback", err)
 	}
 }

@@ -160,6 +160,9 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 				fmt.Errorf("function or job %q not found%s; list them with `slimfaas ls` and `slimfaas jobs`",
 					opts.Name, suggestion),
 			}
+		case respErr != nil && respErr.status >= http.StatusInternalServerError:
+			// The name may be that of a helper process, whose log needs no queue.
+			return logsUnavailableError{err}
 		case err != nil:
 			return err
 		case len(runs) == 0:
