@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -85,6 +86,10 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 	}
 	if command, ok := p.Commands[name]; ok {
 		return p.reportError(command(ctx, args, t), t)
+	}
+	wantsHelp := slices.Contains(args, "--help") || slices.Contains(args, "-h")
+	if wantsHelp && (name == "run" || name == "health") {
+		name = "help"
 	}
 	switch name {
 	case "", "run":

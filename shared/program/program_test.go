@@ -63,6 +63,8 @@ func TestExitStatusAndOutputOfCommands(t *testing.T) {
 		{"version", "", program.ExitOK, "mill ", ""},
 		{"config-doc", "", program.ExitOK, "`MILL_NEEDS`", ""},
 		{"--help", "", program.ExitOK, "usage: mill", ""},
+		{"health --help", "", program.ExitOK, "usage: mill", ""},
+		{"run -h", "", program.ExitOK, "usage: mill", ""},
 		{"surface", "", program.ExitOK, "route GET /flour | everybody\n", ""},
 		{"-help", "", program.ExitOK, "usage: mill", ""},
 		{"-version", "", program.ExitOK, "mill ", ""},
