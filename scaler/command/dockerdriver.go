@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -45,9 +46,10 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		return nil
 	}
 	var cfg struct {
-		Log    settings.Log
-		Docker dockerConfig
-		Shared struct {
+		Runtime settings.Runtime
+		Log     settings.Log
+		Docker  dockerConfig
+		Shared  struct {
 			SecretsDir string   `env:"SECRETS_DIR"`
 			Namespaces []string `env:"NAMESPACES" alias:"SlimFaas__Namespace"`
 			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration"`
@@ -104,6 +106,10 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		log.Warn("configuration warning", "warning", warning)
 	}
 	log.Info("docker-driver starting", settings.LogAttrs(&cfg)...)
+	// The agent only waits for the engine. With more threads, each event would wake a second one for nothing.
+	if cfg.Runtime.Tuning && os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1)
+	}
 	options := dockeragent.Options{
 		Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: parseJobsSetting(cfg.Shared.Jobs, log), Log: log,
 	}
