@@ -27,6 +27,7 @@ func checkIdleCPU(t *testing.T, name string) {
 	cpuAfter, endedAt := containerCPUTime(t, name)
 	percent := 100 * float64(cpuAfter-cpuBefore) / float64(endedAt.Sub(startedAt))
 	t.Logf("figure idle container: %.2f %% of a core in %v", percent, window)
+	t.Logf("figure idle container: memory %s", docker(t, "stats", "--no-stream", "--format", "{{.MemUsage}}", name))
 	if percent > maxPercent {
 		t.Errorf("the idle container uses %.2f %% of a core, want at most %v %%", percent, maxPercent)
 	}
