@@ -32,7 +32,7 @@ const (
 // TestBenchBacklog measures how a million queued 1 KiB calls affect memory, accept rate, status lookups and
 // restart time. It then checks that all of them are delivered.
 func TestBenchBacklog(t *testing.T) {
-	stack := startStack(t, "QUEUE_MAX_UNFINISHED=2000000")
+	stack := startStack(t, "QUEUE_MAX_UNFINISHED=2000000", "QUEUE_SHARE_PERCENT=100")
 	var mu sync.Mutex
 	var sampledIDs []uuid.UUID // guarded by mu
 	acceptedCount := 0         // guarded by mu

@@ -23,12 +23,12 @@ func TestBenchMemory(t *testing.T) {
 	startedEmptyMiB, restartedMiB := map[string]float64{}, map[string]float64{} // MiB of the largest node
 	for contender, dir := range binDirsByContender() {
 		t.Run(contender+"/empty", func(t *testing.T) {
-			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000", "QUEUE_SHARE_PERCENT=100")
 			stack.fillQueue(t, *queuedCalls)
 			startedEmptyMiB[contender] = stack.maxNodeMemoryMiB(t)
 		})
 		t.Run(contender+"/restarted", func(t *testing.T) {
-			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000", "QUEUE_SHARE_PERCENT=100")
 			stack.fillQueue(t, *queuedCalls/2)
 			stack.restartQueueNodes(t, stack.Queues()...)
 			stack.fillQueue(t, *queuedCalls-*queuedCalls/2)
