@@ -31,7 +31,7 @@ scalers, and runs jobs in containers. It is the only program that needs the Dock
 
 Settings: DOCKER_HOST, SCALER_DOCKER_DIR, SCALER_DOCKER_NETWORKS, SCALER_NAMESPACES,
 SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR (its file token-local authenticates the scalers),
-LOG_LEVEL, LOG_FORMAT; see docs/configuration.md.
+LOG_LEVEL, LOG_FORMAT, RUNTIME_TUNING; see docs/configuration.md.
 `
 
 type dockerConfig struct {
