@@ -2,7 +2,6 @@ package faults
 
 import (
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,28 +42,30 @@ func peakMemoryMiB(t *testing.T, pid int, reset bool) float64 {
 	return 0
 }
 
+// describeBody reads a body, and returns its size, its digest and the read error as text.
+func describeBody(body io.Reader) string {
+	digest := sha256.New()
+	size, err := io.Copy(digest, body)
+	return fmt.Sprintf("%d bytes with SHA-256 %x and error %v", size, digest.Sum(nil), err)
+}
+
 // Very large sync bodies are uploaded and downloaded, with and without Content-Length. Every byte must
 // arrive, and the edge's memory must not grow. TestLargeBodies covers async bodies.
 func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	size := int64(chaos.ChooseSize(24, 1024)) << 20
-	var functionSideDigest atomic.Pointer[string]
+	wantBody := describeBody(harness.NewPatternReader(size))
 	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/down" {
+		switch r.URL.Path {
+		case "/up":
+			w.Header().Set("Received", describeBody(r.Body))
+		case "/down":
 			if r.URL.Query().Has("length") {
 				w.Header().Set("Content-Length", fmt.Sprint(size))
 			}
-			body := harness.NewPatternReader(size)
-			_, _ = io.Copy(w, body)
-			sum := hex.EncodeToString(body.Hash.Sum(nil))
-			functionSideDigest.Store(&sum)
-			return
+			_, _ = io.Copy(w, harness.NewPatternReader(size))
 		}
-		sum := sha256.New()
-		_, _ = io.Copy(sum, r.Body)
-		text := hex.EncodeToString(sum.Sum(nil))
-		functionSideDigest.Store(&text)
 	}))
 	t.Cleanup(sink.Close)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)},
@@ -109,24 +109,13 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			responseHash := sha256.New()
-			bytesRead, err := io.Copy(responseHash, resp.Body)
-			if err != nil || resp.StatusCode != http.StatusOK {
-				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, bytesRead, err)
+			received := describeBody(resp.Body)
+			if tc.isUpload {
+				received = resp.Header.Get("Received")
 			}
-			wantDigest := hex.EncodeToString(requestBody.Hash.Sum(nil))
-			if !tc.isUpload {
-				wantDigest = hex.EncodeToString(responseHash.Sum(nil))
-				if bytesRead != size {
-					t.Errorf("%d bytes came down", bytesRead)
-				}
+			if resp.StatusCode != http.StatusOK || received != wantBody {
+				t.Fatalf("status %d, received %s, want %s", resp.StatusCode, received, wantBody)
 			}
-			c.Eventually(10*time.Second, "the function has processed the whole body", func() error {
-				if sum := functionSideDigest.Load(); sum == nil || *sum != wantDigest {
-					return harness.ErrConditionNotMet
-				}
-				return nil
-			})
 			peakMiBAfter := peakMemoryMiB(t, pid, false)
 			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f",
 				tc.name, size>>20, time.Since(start).Round(time.Millisecond), peakMiBAfter, peakMiBBefore)
