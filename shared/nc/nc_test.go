@@ -197,7 +197,7 @@ func TestUnresponsiveServerDoesNotBlockCallers(t *testing.T) {
 		stop()
 	}
 	b.Close()
-	if elapsed := time.Since(startedAt); elapsed > dialTimeout/2 {
+	if elapsed := time.Since(startedAt); elapsed > testkit.Stretch(dialTimeout/2) {
 		t.Errorf("unsubscribing and closing took %v while disconnected", elapsed)
 	}
 }

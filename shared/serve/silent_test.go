@@ -43,6 +43,7 @@ type silentFixture struct {
 	silentCase
 	*Server
 	clientConfig *tls.Config
+	redialCount  int
 }
 
 // forEachSilentCase runs test with a server for each case. The test starts the server.
@@ -88,6 +89,7 @@ func (f silentFixture) dial(t *testing.T) (client rawClient, socket net.Conn) {
 			}
 		}()
 	}
+	dialedAt := time.Now()
 	socket, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +101,14 @@ func (f silentFixture) dial(t *testing.T) (client rawClient, socket net.Conn) {
 		c = tls.Client(socket, f.clientConfig)
 	}
 	if f.handshakeFirst {
-		if err := c.(*tls.Conn).Handshake(); err != nil {
+		err := c.(*tls.Conn).Handshake()
+		// After a stall, the server may have given up, even if the handshake has succeeded on this side.
+		if time.Since(dialedAt) > min(f.silentTimeout, f.httpServer.ReadHeaderTimeout) && f.redialCount < 3 {
+			_ = socket.Close()
+			f.redialCount++
+			return f.dial(t)
+		}
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

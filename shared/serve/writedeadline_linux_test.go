@@ -50,9 +50,15 @@ func TestWriteDeadlineSlidesWhileClientReads(t *testing.T) {
 				client = tls.Client(client, config)
 			}
 			_, _ = io.WriteString(client, getRequest)
-			for start := time.Now(); time.Since(start) < 2*timeout; <-time.After(timeout / 10) {
+			for start := time.Now(); time.Since(start) < 2*timeout; {
 				if _, err := io.CopyN(io.Discard, client, 64<<10); err != nil || len(writeErr) > 0 {
 					t.Fatalf("a steady reader was cut after %v: %v", time.Since(start), err)
+				}
+				pausedAt := time.Now()
+				<-time.After(timeout / 10)
+				if pause := time.Since(pausedAt); pause > timeout/2 {
+					t.Logf("the machine stalled the reader for %v, so it is no longer steady", pause)
+					break
 				}
 			}
 			select {

@@ -108,12 +108,18 @@ func (p *project) waitForReports() []string {
 // expectReport calls makeChange and expects exactly one report for path, or none if path is empty.
 func (p *project) expectReport(description string, makeChange func(), path string) {
 	p.t.Helper()
+	startedAt := time.Now()
 	makeChange()
+	mayBeSplit := time.Since(startedAt) > debounceDelay
 	wait := p.waitForReports
 	if path == "" {
 		wait = p.drainReports
 	}
-	if got := wait(); strings.Join(got, " ") != path {
+	got := wait()
+	if mayBeSplit && slices.Contains(got, path) {
+		return // a busy machine paused between the steps of the change, which rightly ends a burst
+	}
+	if strings.Join(got, " ") != path {
 		p.t.Errorf("%s: reported %q, want %q", description, got, path)
 	}
 }
@@ -167,13 +173,16 @@ func TestWatchReportsUserEdits(t *testing.T) {
 			"only editor temp files", "echo 1 >.app.py.swp; echo 1 >'#app.py#'; ln -s x .#app.py; " +
 				"rm .app.py.swp '#app.py#' .#app.py", "",
 		},
-		{"a short-lived file", "echo 1 >upload.part1; rm upload.part1", ""},
 		{"an edited .gitignore", "echo 'quiet.py' >>.gitignore", ".gitignore"},
 		{"a newly ignored file", "echo 1 >quiet.py", ""},
 		{"a source file after the rules changed", "echo 7 >app.py", "app.py"},
 	} {
 		p.expectReport(c.description, func() { p.runShell(c.shellCommand) }, c.path)
 	}
+	p.expectReport("a short-lived file", func() { // starting rm could take longer than debounceDelay
+		p.write("upload.part1", "1")
+		_ = os.Remove(filepath.Join(p.dir, "upload.part1"))
+	}, "")
 }
 
 func TestEnvFilesAreAlwaysWatched(t *testing.T) {

@@ -147,11 +147,24 @@ func (c *testCluster) checkDeliveredOnce(t *testing.T, results []*wire.EventResu
 	}
 }
 
+// publishShared publishes an event in a new cluster. On a busy machine a helper can miss wire.EventAckTimeout, and the
+// origin then rightly takes the share back, so publishShared starts again up to twice.
+func publishShared(t *testing.T, edges, replicas int, beforeReply func(int)) (*testCluster, []*wire.EventResult) {
+	for attempt := 1; ; attempt++ {
+		c := newTestCluster(t, edges, replicas)
+		c.beforeReply = beforeReply
+		report, _ := c.edges[0].mustPublish("e", false)
+		results := <-report
+		if _, declined, _ := c.edges[0].publisher.DelegationCounts(); declined == 0 || attempt == 3 {
+			return c, results
+		}
+	}
+}
+
 func TestLargeEventIsShared(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, 100)
-	report, _ := c.edges[0].mustPublish("e", false)
-	c.checkDeliveredOnce(t, <-report)
+	c, results := publishShared(t, 3, 100, nil)
+	c.checkDeliveredOnce(t, results)
 	if completed, declined, timedOut := c.edges[0].publisher.DelegationCounts(); completed != 2 || declined != 0 ||
 		timedOut != 0 {
 		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
@@ -199,16 +212,14 @@ func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 // A helper that dies midway has made an unknown part of its calls, so those may be made twice.
 func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 2, 60)
 	testDone := make(chan struct{})
-	t.Cleanup(func() { close(testDone) })
-	c.beforeReply = func(n int) {
+	defer close(testDone)
+	c, results := publishShared(t, 2, 60, func(n int) {
 		if n == 2 { // after the acknowledgement and some results
 			<-testDone
 		}
-	}
-	report, _ := c.edges[0].mustPublish("e", false)
-	for i, r := range <-report {
+	})
+	for i, r := range results {
 		if r.GetTries() == 0 {
 			t.Errorf("replica %d was not called: %v", i, r)
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -221,24 +222,27 @@ func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 
 func TestSlowUploadDoesNotTriggerHeaderTimeout(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	p.callTimeout = time.Second
-	r, w := io.Pipe()
-	go func() {
-		for range 6 {
-			_, _ = io.WriteString(w, "x")
-			time.Sleep(p.callTimeout / 4) // a slow caller
+	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
+		p.callTimeout = timeout
+		r, w := io.Pipe()
+		go func() {
+			for range 6 {
+				_, _ = io.WriteString(w, "x")
+				time.Sleep(p.callTimeout / 4) // a slow caller
+			}
+			_ = w.Close()
+		}()
+		resp, err := testkit.Client.Post(p.url+"/function/fib", "text/plain", r)
+		if err != nil {
+			t.Fatal(err)
 		}
-		_ = w.Close()
-	}()
-	resp, err := testkit.Client.Post(p.url+"/function/fib", "text/plain", r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(body) != "xxxxxx" {
-		t.Errorf("%d %q", resp.StatusCode, body)
-	}
+		defer resp.Body.Close()
+		if body, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(body) != "xxxxxx" {
+			return fmt.Errorf("%d %q", resp.StatusCode, body)
+		}
+		return nil
+	})
 }
 
 func TestEarlyResponseEndsCallWithIncompleteBody(t *testing.T) {

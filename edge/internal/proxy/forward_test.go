@@ -328,6 +328,8 @@ func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }),
 		ReadHeaderTimeout: time.Minute,
 	}
+	p := startProxy(t, unusedAddress(t), listener.Addr().String())
+	start := time.Now()
 	served := make(chan struct{})
 	time.AfterFunc(2*upstream.DialTimeout, func() {
 		defer close(served)
@@ -335,8 +337,6 @@ func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 		_ = srv.Serve(listener)
 	})
 	defer func() { _ = srv.Close(); <-served }()
-	p := startProxy(t, unusedAddress(t), listener.Addr().String())
-	start := time.Now()
 	resp, err := testkit.Client.Post(p.url+"/function/fib", "text/plain", strings.NewReader("body"))
 	if err != nil {
 		t.Fatal(err)

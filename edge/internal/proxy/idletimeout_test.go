@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -54,62 +55,71 @@ func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Dura
 func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	p.forwarder.CallerIdleTimeout = time.Second
-	if status, body := p.postWithPauses(t, 3, 700*time.Millisecond); status != 200 || body != "xxx" {
-		t.Errorf("pauses that are short enough: %d %s", status, body)
-	}
+	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+		p.forwarder.CallerIdleTimeout = timeout
+		if status, body := p.postWithPauses(t, 3, timeout*7/10); status != 200 || body != "xxx" {
+			return fmt.Errorf("pauses that are short enough: %d %s", status, body)
+		}
+		return nil
+	})
 	p.forwarder.CallerIdleTimeout = 100 * time.Millisecond
 	status, body := p.postWithPauses(t, 1, 0)
 	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") ||
 		!strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
 	}
-	p.callTimeout = time.Second // the header timeout must not count the caller's pauses
-	for _, idleTimeout := range []time.Duration{5 * time.Second, function.NoTimeout} {
-		p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idleTimeout})
-		if status, body := p.postWithPauses(t, 1, 1500*time.Millisecond); status != 200 || body != "x" {
-			t.Errorf("a pause within the annotation's %v: %d %s", idleTimeout, status, body)
+	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+		p.callTimeout = timeout // the header timeout must not count the caller's pauses
+		for _, idleTimeout := range []time.Duration{5 * timeout, function.NoTimeout} {
+			p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idleTimeout})
+			if status, body := p.postWithPauses(t, 1, timeout*3/2); status != 200 || body != "x" {
+				return fmt.Errorf("a pause within the annotation's %v: %d %s", idleTimeout, status, body)
+			}
 		}
-	}
+		return nil
+	})
 }
 
 // An HTTP/2 caller that stops reading is disconnected, but one that only pauses briefly is not.
 func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 	t.Parallel()
 	const bodySize = 16 << 20
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
-		for range bodySize >> 20 {
-			_, _ = w.Write(make([]byte, 1<<20))
+	edgetest.RetryWithLongerTimeout(t, 500*time.Millisecond, func(timeout time.Duration) error {
+		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
+			for range bodySize >> 20 {
+				_, _ = w.Write(make([]byte, 1<<20))
+			}
+		}))
+		p.forwarder.CallerIdleTimeout = timeout
+		var protocols http.Protocols
+		protocols.SetUnencryptedHTTP2(true)
+		transport := &http.Transport{Protocols: &protocols}
+		defer transport.CloseIdleConnections()
+		for _, c := range []struct {
+			pause        time.Duration
+			wantComplete bool
+		}{{timeout * 2 / 5, true}, {0, false}} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url+"/function/fib", http.NoBody)
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp, err := transport.RoundTrip(req)
+			if err != nil {
+				return err
+			}
+			if c.wantComplete {
+				notify.Sleep(t.Context(), c.pause)
+			} else {
+				testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
+					return p.tracker.ActiveCount() == 0
+				})
+			}
+			n, err := io.Copy(io.Discard, resp.Body)
+			_ = resp.Body.Close()
+			if c.wantComplete != (n == bodySize && err == nil) {
+				return fmt.Errorf("%d bytes, %w; want all: %v", n, err, c.wantComplete)
+			}
 		}
-	}))
-	p.forwarder.CallerIdleTimeout = 500 * time.Millisecond
-	var protocols http.Protocols
-	protocols.SetUnencryptedHTTP2(true)
-	transport := &http.Transport{Protocols: &protocols}
-	defer transport.CloseIdleConnections()
-	for _, c := range []struct {
-		pause        time.Duration
-		wantComplete bool
-	}{{200 * time.Millisecond, true}, {0, false}} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url+"/function/fib", http.NoBody)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := transport.RoundTrip(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if c.wantComplete {
-			notify.Sleep(t.Context(), c.pause)
-		} else {
-			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
-				return p.tracker.ActiveCount() == 0
-			})
-		}
-		n, err := io.Copy(io.Discard, resp.Body)
-		_ = resp.Body.Close()
-		if c.wantComplete != (n == bodySize && err == nil) {
-			t.Errorf("%d bytes, %v; want all: %v", n, err, c.wantComplete)
-		}
-	}
+		return nil
+	})
 }

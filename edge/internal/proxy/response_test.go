@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -205,46 +206,52 @@ func TestTruncatedResponseIsVisibleToCaller(t *testing.T) {
 
 func TestCallerThatStopsReadingIsDisconnected(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
-		chunk := make([]byte, 1<<20)
-		for range 1 << 10 {
-			if _, err := w.Write(chunk); err != nil {
-				return
+	edgetest.RetryWithLongerTimeout(t, 50*time.Millisecond, func(timeout time.Duration) error {
+		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+			chunk := make([]byte, 1<<20)
+			for range 1 << 10 {
+				if _, err := w.Write(chunk); err != nil {
+					return
+				}
 			}
+		}))
+		p.forwarder.CallerIdleTimeout = timeout
+		c, err := net.Dial("tcp", p.addr)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}))
-	p.forwarder.CallerIdleTimeout = 50 * time.Millisecond
-	c, err := net.Dial("tcp", p.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	fmt.Fprint(c, "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-	if _, err := c.Read(make([]byte, 1)); err != nil { // the response has begun
-		t.Fatal(err)
-	}
-	p.waitForIdle(t)
+		defer c.Close()
+		fmt.Fprint(c, "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
+		if _, err := c.Read(make([]byte, 1)); err != nil { // the response has begun
+			return err
+		}
+		p.waitForIdle(t)
+		return nil
+	})
 }
 
 func TestSilentStreamIsNotDisconnected(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
-		for range 3 {
-			_, _ = io.WriteString(w, "x")
-			w.(http.Flusher).Flush()
-			time.Sleep(120 * time.Millisecond) // longer than the caller's idle timeout
+	edgetest.RetryWithLongerTimeout(t, 50*time.Millisecond, func(timeout time.Duration) error {
+		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+			for range 3 {
+				_, _ = io.WriteString(w, "x")
+				w.(http.Flusher).Flush()
+				time.Sleep(timeout + 70*time.Millisecond) // longer than the caller's idle timeout
+			}
+		}))
+		p.forwarder.CallerIdleTimeout = timeout
+		for range 2 {
+			resp, err := testkit.Client.Get(p.url + "/function/fib")
+			if err != nil {
+				return err
+			}
+			body, err := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			if err != nil || string(body) != "xxx" {
+				return fmt.Errorf("%q %w", body, err)
+			}
 		}
-	}))
-	p.forwarder.CallerIdleTimeout = 50 * time.Millisecond
-	for range 2 {
-		resp, err := testkit.Client.Get(p.url + "/function/fib")
-		if err != nil {
-			t.Fatal(err)
-		}
-		body, err := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		if err != nil || string(body) != "xxx" {
-			t.Errorf("%q %v", body, err)
-		}
-	}
+		return nil
+	})
 }

@@ -110,12 +110,12 @@ func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 				if len(readHeaderLines(r)) == 0 {
 					return
 				}
-				calls.Add(1)
+				isResend := calls.Add(1) > 1
 				_, _ = io.CopyN(io.Discard, r, int64(len(c.body)))
-				if c.marksDraining && c.drainDelay > 0 {
+				if c.drainDelay > 0 && isResend { // an earlier timer could overtake the resend
 					timer := time.AfterFunc(c.drainDelay, func() { p.markDraining(0) })
 					t.Cleanup(func() { timer.Stop() })
-				} else if c.marksDraining {
+				} else if c.marksDraining && c.drainDelay == 0 {
 					p.markDraining(0)
 				}
 				if c.partialResponse {

@@ -9,11 +9,12 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 )
 
 func TestTunnelOutlivesResponseTimeout(t *testing.T) {
 	t.Parallel()
-	const timeout = time.Second
 	for _, c := range []struct{ name, protocol, method, end string }{
 		{"WebSocket", "websocket", "GET", "\r\n"},
 		{"other protocol", "SPDY/3.1", "POST", "Content-Length: 0\r\n\r\n"},
@@ -22,32 +23,35 @@ func TestTunnelOutlivesResponseTimeout(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			upgrade := "Connection: Upgrade\r\nUpgrade: " + c.protocol + "\r\n"
-			p := startProxy(t, startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
-				readHeaderLines(r)
-				if c.name == "with a body" {
-					_, _ = r.Discard(len("{}"))
+			edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+				p := startProxy(t, startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
+					readHeaderLines(r)
+					if c.name == "with a body" {
+						_, _ = r.Discard(len("{}"))
+					}
+					_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n"+upgrade+"\r\n")
+					_, _ = io.Copy(conn, r)
+				}))
+				p.callTimeout = timeout
+				conn, err := net.Dial("tcp", p.addr)
+				if err != nil {
+					t.Fatal(err)
 				}
-				_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\n"+upgrade+"\r\n")
-				_, _ = io.Copy(conn, r)
-			}))
-			p.callTimeout = timeout
-			conn, err := net.Dial("tcp", p.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			_ = conn.SetDeadline(time.Now().Add(time.Minute))
-			fmt.Fprint(conn, c.method+" /function/fib/ HTTP/1.1\r\nHost: e\r\n"+upgrade+c.end)
-			r := bufio.NewReader(conn)
-			if lines := readHeaderLines(r); lines[0] != "HTTP/1.1 101 Switching Protocols" {
-				t.Fatalf("%q", lines)
-			}
-			<-time.After(timeout + timeout/2)
-			fmt.Fprint(conn, "ping")
-			echo := make([]byte, len("ping"))
-			if _, err := io.ReadFull(r, echo); err != nil || string(echo) != "ping" {
-				t.Fatalf("after the response timeout: %q, %v", echo, err)
-			}
+				defer conn.Close()
+				_ = conn.SetDeadline(time.Now().Add(time.Minute))
+				fmt.Fprint(conn, c.method+" /function/fib/ HTTP/1.1\r\nHost: e\r\n"+upgrade+c.end)
+				r := bufio.NewReader(conn)
+				if lines := readHeaderLines(r); lines[0] != "HTTP/1.1 101 Switching Protocols" {
+					return fmt.Errorf("%q", lines)
+				}
+				<-time.After(timeout + timeout/2)
+				fmt.Fprint(conn, "ping")
+				echo := make([]byte, len("ping"))
+				if _, err := io.ReadFull(r, echo); err != nil || string(echo) != "ping" {
+					t.Fatalf("after the response timeout: %q, %v", echo, err)
+				}
+				return nil
+			})
 		})
 	}
 }

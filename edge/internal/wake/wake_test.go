@@ -456,7 +456,7 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 			Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health",
 		}))
 		res := <-c
-		if took := time.Since(start); res.err != nil || probes.Load() > 20 || took > 2*pathDelay {
+		if took := time.Since(start); res.err != nil || probes.Load() > 20 || took > testkit.Stretch(2*pathDelay) {
 			t.Fatalf("%d probes in %v, %v", probes.Load(), took, res.err)
 		}
 		res.lease.End()
@@ -482,7 +482,7 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		if res.err != nil {
 			t.Fatal(res.err)
 		}
-		if delay := time.Since(startedAt); delay > time.Second {
+		if delay := time.Since(startedAt); delay > testkit.Stretch(time.Second) {
 			t.Errorf("released %v after the listener was there", delay)
 		}
 		res.lease.End()

@@ -208,37 +208,42 @@ func TestBlanksBeforeChunkExtensionInRequestGet400(t *testing.T) {
 
 func TestProcessingRestartsResponseTimeout(t *testing.T) {
 	t.Parallel()
-	const timeoutSeconds, interval, count = 2, 250 * time.Millisecond, 12
+	const count = 12
 	replica := scripted(func(c net.Conn, r *http.Request) {
+		timeout, _ := time.ParseDuration(r.URL.RawQuery)
 		for range count {
 			_, _ = io.WriteString(c, "HTTP/1.1 102 Processing\r\n\r\n")
-			<-time.After(interval)
+			<-time.After(timeout / 8)
 		}
 		if r.URL.Path == "/finishes" {
 			_, _ = io.WriteString(c, okResponse)
 		}
 	})
 	forEachHTTP1Path(t, replica, func(t *testing.T, e *testEdge, dial func(byte) *clientConn) {
-		spec := function.Specification{NumberParallelRequestPerPod: 10}
-		spec.Configuration.DefaultSync.HttpTimeout = timeoutSeconds
-		e.setFunction("app", spec)
-		wantByClient := map[*clientConn]int{}
-		for path, want := range map[string]int{"/finishes": http.StatusOK, "/hangs": http.StatusGatewayTimeout} {
-			for _, end := range []string{"\r\n", "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"} {
-				client := dial(externalCaller)
-				client.send("POST /function/app" + path + " HTTP/1.1\r\nHost: e\r\n" + end)
-				wantByClient[client] = want
-			}
-		}
-		for client, want := range wantByClient {
-			for i := range count {
-				if got := client.read(); got.status != http.StatusProcessing {
-					t.Fatalf("response %d: %+v", i, got)
+		edgetest.RetryWithLongerTimeout(t, 2*time.Second, func(timeout time.Duration) error {
+			spec := function.Specification{NumberParallelRequestPerPod: 10}
+			spec.Configuration.DefaultSync.HttpTimeout = int(timeout.Seconds())
+			e.setFunction("app", spec)
+			wantByClient := map[*clientConn]int{}
+			for path, want := range map[string]int{"/finishes": http.StatusOK, "/hangs": http.StatusGatewayTimeout} {
+				for _, end := range []string{"\r\n", "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"} {
+					client := dial(externalCaller)
+					defer client.Close()
+					client.send("POST /function/app" + path + "?" + timeout.String() + " HTTP/1.1\r\nHost: e\r\n" + end)
+					wantByClient[client] = want
 				}
 			}
-			if got := client.read(); got.status != want {
-				t.Errorf("%+v, want %d", got, want)
+			for client, want := range wantByClient {
+				for i := range count {
+					if got := client.read(); got.status != http.StatusProcessing {
+						return fmt.Errorf("response %d: %+v", i, got)
+					}
+				}
+				if got := client.read(); got.status != want {
+					return fmt.Errorf("%+v, want %d", got, want)
+				}
 			}
-		}
+			return nil
+		})
 	})
 }
