@@ -237,7 +237,13 @@ func serveKubernetesAPI(w http.ResponseWriter, r *http.Request) {
 			Handler: func(conn *websocket.Conn) { // the first byte of a message is its channel
 				defer conn.Close() // kubectl fails without a close frame
 				conn.PayloadType = websocket.BinaryFrame
-				<-time.After(200 * time.Millisecond) // kubectl drops output that arrives before it is reading
+				// kubectl drops output that arrives before it is reading, which it is once it has closed stdin.
+				const stdinClosed = "\xff\x00"
+				for message := ""; message != stdinClosed; {
+					if websocket.Message.Receive(conn, &message) != nil {
+						return
+					}
+				}
 				_, _ = conn.Write([]byte("\x01hello"))
 				_, _ = conn.Write([]byte("\x03" + `{"status":"Success"}`))
 			},
@@ -251,8 +257,8 @@ func testKubectlExec(t *testing.T, baseAddress, _ string) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not installed")
 	}
-	if got := runCommand(t, "kubectl", "--server", "http://"+baseAddress+"/kubernetes", "exec", "box", "--", "echo",
-		"hello"); got != "hello" {
+	if got := runCommand(t, "kubectl", "--server", "http://"+baseAddress+"/kubernetes", "exec", "-i", "box", "--",
+		"echo", "hello"); got != "hello" {
 		t.Errorf("came back: %q", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // databaseClientApp is a Node server that counts each request to /count, and each of its own shutdowns, in
 // both Redis and PostgreSQL.
-const databaseClientApp = `const { execFileSync } = require('node:child_process')
+const databaseClientApp = `const { execFileSync, spawnSync } = require('node:child_process')
 const run = (...argv) => execFileSync(argv[0], argv.slice(1)).toString().trim()
 const count = () => {
   const sql = 'create table if not exists n (); insert into n default values; select count(*) from n'
@@ -22,6 +22,8 @@ const count = () => {
   redis('set', 'key' + rows, 'value')
   return 'rows=' + rows + ' keys=' + redis('dbsize') + '.'
 }
+// PostgreSQL opens its port before it accepts sessions. Status 1 means just that, and a closed port gives 2.
+while (spawnSync('pg_isready', ['-h', '127.0.0.1', '-p', process.env.DB_PORT, '-U', 'postgres']).status === 1);
 process.on('SIGTERM', () => { count(); process.exit() })
 require('node:http').createServer((req, res) => res.end(req.url === '/count' ? count() : 'ok')).listen(process.env.PORT)
 `
@@ -32,7 +34,7 @@ func unusedPort(t *testing.T) int {
 }
 
 func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
-	requirePrograms(t, "node", "psql", "redis-server", "redis-cli")
+	requirePrograms(t, "node", "psql", "pg_isready", "redis-server", "redis-cli")
 	sleepCycles := 2
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		sleepCycles = 20

@@ -125,7 +125,9 @@ jobs:
     command: sh stubborn.sh sleep 1000; true
     shutdown: {timeoutSeconds: 1}
 `}))
-	const killedPattern = `: sent SIGKILL to sleep \(pid \d+\), still running 1s after SIGTERM; .*shutdown\.timeoutSeconds`
+	// On a busy machine, other processes may also miss the timeout.
+	const killedPattern = `: sent SIGKILL to .*sleep \(pid \d+\).*, still running 1s after SIGTERM; ` +
+		`.*shutdown\.timeoutSeconds`
 	up.Get("/", "ok")
 	up.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
 	runID, _, _ := strings.Cut(up.runCLI("run", "report"), "\n")

@@ -86,6 +86,8 @@ func TestPortFlag(t *testing.T) {
 
 	port = unusedPort(t)
 	machine.Flags[1] = strconv.Itoa(port)
-	machine.Up(t, writeApp(t, "fixed", nil), "node", "-e", fmt.Sprintf(server, machine.Flags[1])).
-		awaitOutput(fmt.Sprintf("cannot both listen on port %d: make the application listen on", port))
+	machine.Up(t, writeApp(t, "fixed", map[string]string{
+		"app.js":   fmt.Sprintf(server, machine.Flags[1]),
+		"Procfile": "web: node app.js\nhelper: sleep 1000\n", // Up waits to see a process, and node exits at once
+	})).awaitOutput(fmt.Sprintf("cannot both listen on port %d: make the application listen on", port))
 }

@@ -1,9 +1,11 @@
 package install
 
 import (
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -80,6 +82,11 @@ func TestDirectoriesShareOneStack(t *testing.T) {
 	second.Get("/", "the api")
 	stopUpInSharedStack(t, second, syscall.SIGINT)
 	for _, marker := range envMarkers {
+		// `up` waits for the supervisor's lock, which is released just before the supervisor exits.
+		waitUntil(waitTimeout, func() bool {
+			left := slices.Collect(maps.Values(processesWithEnv(marker)))
+			return len(left) != 1 || !strings.Contains(left[0], " supervise ")
+		})
 		if leftoverProcesses := processesWithEnv(marker); len(leftoverProcesses) > 0 {
 			t.Errorf("these are left: %v", leftoverProcesses)
 		}

@@ -53,8 +53,9 @@ func TestWakeGroupSleepsDespiteItsOwnConnections(t *testing.T) {
 `, port, "SlimFaas/WakeGroup: a, SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1")}))
 	up.awaitSleeps("", 2) // while the worker is still stopping, a connection counts as its own
 	before := up.Output()
-	runClient(t, up, up.dir, "redis-cli", "-p", port, "lpush", "work", "first-job")
-	up.awaitOutput(`worker \| first-job`)
+	// The client stays connected until the job is done, because the worker may take longer than the idle timeout.
+	const submitJob = `printf 'lpush work first-job\nblpop done 60\n' | redis-cli -p `
+	wantSubstrings(t, runClient(t, up, up.dir, "sh", "-c", submitJob+port), "done\nfirst-job")
 	up.awaitSleeps(before, 2)
 }
 

@@ -32,6 +32,7 @@ func TestWatch(t *testing.T) {
 		"package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": fileWritingApp,
 	})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	up.awaitOutput("writer is awake") // until `up` knows the process, it takes its writes for saves
 	up.Get("/", "version 1")
 	_, initialBody, err := get(t.Context(), up.URL+"/")
 	if err != nil {
@@ -85,6 +86,7 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	}
 	expectState("version 1 old {}")
 	up.awaitEvent("assets old", 1)
+	up.awaitOutput("shop is awake") // until `up` knows that, it ignores a save
 
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, up.URL+"/events", nil)
 	stream, err := Client.Do(request)
@@ -104,6 +106,10 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	up.awaitEvent("assets new", 1)
 
 	writeFile(t, up.dir, "config.json", "[]")
+	// If a process has exited since the watcher's last sample, it counts as the writer of such a file.
+	if !waitUntil(3*time.Second, func() bool { return strings.Contains(up.Output(), "config.json has changed") }) {
+		writeFile(t, up.dir, "config.json", "[]")
+	}
 	expectState("version 2 new []")
 
 	writeFile(t, up.dir, "app.js", "a typo(")

@@ -123,12 +123,15 @@ func (s *stack) verifyContents(index fixtureIndex) {
 		if strings.HasPrefix(path, "/explain/") || strings.HasPrefix(path, "/async-calls/") {
 			// A newly elected scaler needs a moment before it serves /explain, and to publish the function table,
 			// from which a call's MaxTries comes.
-			_ = cluster.Await(s.t.Context(), 15*time.Second, func() error {
+			err := cluster.Await(s.t.Context(), 15*time.Second, func() error {
 				if diff := diffJSON("", index.Responses[path], s.getJSON(path)); len(diff) > 0 {
 					return errors.New(diff[0])
 				}
 				return nil
 			})
+			if err == nil {
+				continue // another read could meet the next election
+			}
 		}
 		expectPreserved(s.t, "GET "+path, index.Responses[path], s.getJSON(path))
 	}
