@@ -153,9 +153,11 @@ func publishShared(t *testing.T, edges, replicas int, beforeReply func(int)) (*t
 	for attempt := 1; ; attempt++ {
 		c := newTestCluster(t, edges, replicas)
 		c.beforeReply = beforeReply
+		startedAt := time.Now()
 		report, _ := c.edges[0].mustPublish("e", false)
 		results := <-report
-		if _, declined, _ := c.edges[0].publisher.DelegationCounts(); declined == 0 || attempt == 3 {
+		_, declined, _ := c.edges[0].publisher.DelegationCounts()
+		if declined == 0 || time.Since(startedAt) < wire.EventAckTimeout || attempt == 3 {
 			return c, results
 		}
 	}

@@ -222,7 +222,7 @@ func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 
 func TestSlowUploadDoesNotTriggerHeaderTimeout(t *testing.T) {
 	t.Parallel()
-	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, time.Second, func(timeout time.Duration) error {
 		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
 		p.callTimeout = timeout
 		r, w := io.Pipe()

@@ -55,7 +55,7 @@ func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Dura
 func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, time.Second, func(timeout time.Duration) error {
 		p.forwarder.CallerIdleTimeout = timeout
 		if status, body := p.postWithPauses(t, 3, timeout*7/10); status != 200 || body != "xxx" {
 			return fmt.Errorf("pauses that are short enough: %d %s", status, body)
@@ -68,7 +68,7 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 		!strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
 	}
-	edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, time.Second, func(timeout time.Duration) error {
 		p.callTimeout = timeout // the header timeout must not count the caller's pauses
 		for _, idleTimeout := range []time.Duration{5 * timeout, function.NoTimeout} {
 			p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idleTimeout})
@@ -84,7 +84,7 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 	t.Parallel()
 	const bodySize = 16 << 20
-	edgetest.RetryWithLongerTimeout(t, 500*time.Millisecond, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, 500*time.Millisecond, func(timeout time.Duration) error {
 		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 			for range bodySize >> 20 {
 				_, _ = w.Write(make([]byte, 1<<20))

@@ -206,7 +206,7 @@ func TestTruncatedResponseIsVisibleToCaller(t *testing.T) {
 
 func TestCallerThatStopsReadingIsDisconnected(t *testing.T) {
 	t.Parallel()
-	edgetest.RetryWithLongerTimeout(t, 50*time.Millisecond, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, 50*time.Millisecond, func(timeout time.Duration) error {
 		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 			chunk := make([]byte, 1<<20)
 			for range 1 << 10 {
@@ -232,7 +232,7 @@ func TestCallerThatStopsReadingIsDisconnected(t *testing.T) {
 
 func TestSilentStreamIsNotDisconnected(t *testing.T) {
 	t.Parallel()
-	edgetest.RetryWithLongerTimeout(t, 50*time.Millisecond, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, 50*time.Millisecond, func(timeout time.Duration) error {
 		p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 			for range 3 {
 				_, _ = io.WriteString(w, "x")

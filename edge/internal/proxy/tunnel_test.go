@@ -23,7 +23,7 @@ func TestTunnelOutlivesResponseTimeout(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			upgrade := "Connection: Upgrade\r\nUpgrade: " + c.protocol + "\r\n"
-			edgetest.RetryWithLongerTimeout(t, time.Second, func(timeout time.Duration) error {
+			edgetest.RetryAfterStall(t, time.Second, func(timeout time.Duration) error {
 				p := startProxy(t, startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
 					readHeaderLines(r)
 					if c.name == "with a body" {

@@ -14,7 +14,7 @@ import (
 // The caller reads too little for its socket to become writable, so only its acknowledgements show progress.
 func TestSteadySlowReaderIsNotDisconnected(t *testing.T) {
 	t.Parallel()
-	edgetest.RetryWithLongerTimeout(t, 2*time.Second, func(timeout time.Duration) error {
+	edgetest.RetryAfterStall(t, 2*time.Second, func(timeout time.Duration) error {
 		s := startEventStream(t, function.Specification{CallerIdleTimeout: timeout})
 		_ = s.client.Conn.(*net.TCPConn).SetReadBuffer(128 << 10) // a larger window would open in larger steps
 		go func() {

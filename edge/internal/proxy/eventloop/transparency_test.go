@@ -220,7 +220,7 @@ func TestProcessingRestartsResponseTimeout(t *testing.T) {
 		}
 	})
 	forEachHTTP1Path(t, replica, func(t *testing.T, e *testEdge, dial func(byte) *clientConn) {
-		edgetest.RetryWithLongerTimeout(t, 2*time.Second, func(timeout time.Duration) error {
+		edgetest.RetryAfterStall(t, 2*time.Second, func(timeout time.Duration) error {
 			spec := function.Specification{NumberParallelRequestPerPod: 10}
 			spec.Configuration.DefaultSync.HttpTimeout = int(timeout.Seconds())
 			e.setFunction("app", spec)
