@@ -30,7 +30,7 @@ func WithShiftedClock(t testing.TB, binaryPath string, shift time.Duration) stri
 		t.Fatalf("%s contains the constant of time.Now %d times, want once", binaryPath, n)
 	}
 	path := filepath.Join(t.TempDir(), filepath.Base(binaryPath))
-	err = os.WriteFile(path, bytes.Replace(content, originalConstant, shiftedConstant, 1), 0o700)
+	err = writeExecutable(path, bytes.Replace(content, originalConstant, shiftedConstant, 1))
 	if err != nil {
 		t.Fatal(err)
 	}

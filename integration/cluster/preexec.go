@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // binaryDir returns the directory of the programs under test: Options.Programs if it is set, and otherwise
@@ -41,12 +42,12 @@ func (c *Cluster) ensureBinaryDir() string {
 		if hasScript {
 			quotedBinary := "'" + strings.ReplaceAll(realBinary, "'", `'\''`) + "'"
 			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", preExecScript, quotedBinary)
-			err = os.WriteFile(wrapperPath, []byte(script), 0o700)
+			err = writeExecutable(wrapperPath, []byte(script))
 		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
 			content, err = os.ReadFile(realBinary)
 			if err == nil {
-				err = os.WriteFile(wrapperPath, content, 0o700)
+				err = writeExecutable(wrapperPath, content)
 			}
 		} else {
 			err = os.Symlink(realBinary, wrapperPath)
@@ -57,6 +58,14 @@ func (c *Cluster) ensureBinaryDir() string {
 	}
 	c.wrapperDir = dir
 	return dir
+}
+
+// writeExecutable writes a program while no other test forks. A child would keep the file open for writing until
+// its exec, and running the program in that time would fail with ETXTBSY.
+func writeExecutable(path string, content []byte) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	return os.WriteFile(path, content, 0o700)
 }
 
 // RewriteEnv returns a pre-exec script, for Options.Prelude, that rewrites an environment variable with sed

@@ -231,7 +231,7 @@ func checkBusRejects(t *testing.T, name string, port int, send string) {
 		t.Errorf("%s: %v", name, err)
 		return
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(testkit.Stretch(5 * time.Second))); err != nil {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(conn)

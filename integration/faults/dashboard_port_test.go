@@ -52,7 +52,7 @@ func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 
 	// Earlier releases stored an arbitrary dashboard port in ports.json. It must keep working.
 	c.Stop(syscall.SIGTERM)
-	oldPort := ports["edge-0"]["admin"]
+	oldPort := cluster.ReservePortRange(t, 1)
 	oldPorts := fmt.Appendf(nil, `{"edge-0": {"internal": %d}}`, oldPort)
 	if err := os.WriteFile(filepath.Join(c.State, "ports.json"), oldPorts, 0o600); err != nil {
 		t.Fatal(err)

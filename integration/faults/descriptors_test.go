@@ -75,9 +75,7 @@ func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
 					t.Fatalf("caller %d: %v", i, err)
 				}
 			}
-			if !strings.Contains(c.Log("edge-0"), wantWarning) {
-				t.Errorf("the log does not contain %q", wantWarning)
-			}
+			waitForLog(c, "edge-0", wantWarning)
 		})
 	}
 }

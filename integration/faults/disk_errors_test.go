@@ -79,7 +79,7 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 		logOffset, faultAt := len(c.Log("queue-0")), load.recorder.Now()
 		disk.Fail()
 		// Poll often, so that the failure is short.
-		err := testkit.Poll(t.Context(), 10*time.Second, time.Millisecond, func() error {
+		err := testkit.Await(t.Context(), 10*time.Second, time.Millisecond, func() error {
 			if !strings.Contains(c.Log("queue-0")[logOffset:], "queue node failed") {
 				return harness.ErrConditionNotMet
 			}

@@ -168,11 +168,11 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	for _, name := range names {
 		pids[name] = c.PID(name)
 	}
-	leader := c.QueueLeader(0)
 	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
 	harness.Sleep(time.Second) // load before the fault
 
+	leader := harness.WaitForHealthyQueue(c, time.Minute).GetLeader()
 	fillDisk(t, nodeDir(c, leader), 87)
 	waitForDiskLevel(t, c, leader, 1)
 	p := harness.ExpectProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
@@ -192,9 +192,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	if log := c.Log(leader); !strings.Contains(log, "ballast released") {
-		t.Error("the ballast file was not released")
-	}
+	waitForLog(c, leader, "ballast released")
 
 	// Fill the disk completely, now that the node is a follower, and force an election.
 	fillDisk(t, nodeDir(c, leader), 100)
@@ -244,10 +242,10 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
-	leader := c.QueueLeader(0)
 	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
 	harness.Sleep(time.Second) // load before the fault
+	leader := harness.WaitForHealthyQueue(c, time.Minute).GetLeader()
 	// Always unfreeze the disk before the stack is stopped.
 	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", nodeDir(c, leader)).Run() })
 	mustRun(t, "fsfreeze", "-f", nodeDir(c, leader))
@@ -397,6 +395,17 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 	}
 	load.stop()
 	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
+}
+
+// waitForLog waits until a process has logged text. The supervisor copies the line to the file, so it may appear
+// after the response that followed it.
+func waitForLog(c *cluster.Cluster, process, text string) {
+	c.Eventually(10*time.Second, fmt.Sprintf("%s logs %q", process, text), func() error {
+		if !strings.Contains(c.Log(process), text) {
+			return harness.ErrConditionNotMet
+		}
+		return nil
+	})
 }
 
 // adminGet sends a GET request to the admin listener of a process.

@@ -122,6 +122,7 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	if err := call(); err != nil {
 		t.Fatal(err)
 	}
+	harness.WaitForReadyReplicas(c, "hello", 1) // until then, the edge may have only a hint, which expires
 	if a := harness.Enqueue(c, 0, "work", "0-0", ""); a.Outcome != history.OK {
 		t.Fatalf("with all nodes: %+v", a)
 	}

@@ -58,8 +58,10 @@ func TestLostPayloadsHarmNothingElse(t *testing.T) {
 	intactRun := jobs.StartRun("wait", `{"Args":["intact"]}`)
 
 	backup := filepath.Join(t.TempDir(), "backup")
-	admin.MustRun("backup", backup) // moves all payloads into the state file
+	admin.MustRun("backup", backup)   // moves all payloads into the state file
+	resumeQueue := c.Pause("queue-0") // or it could move a page between the search and the damage
 	damageEveryCopy(t, filepath.Join(nodeDir(c, "queue-0"), "state", "state.db"), mark)
+	resumeQueue()
 	out, err := admin.Run("backup", "--force", backup)
 	for _, name := range []string{finished, lostCall, largeCall, lostMessage, lostRun, "/data/sets/lost", "/data/files/lost"} {
 		if err == nil || !strings.Contains(out+err.Error(), name) {

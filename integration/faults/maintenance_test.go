@@ -164,6 +164,7 @@ func TestScalerStartedWithoutMajorityStillWakesAndHonorsPauses(t *testing.T) {
 		harness.Function{Name: "paused", Annotations: map[string]string{"ReplicasMin": "1"}}, harness.Function{Name: "cold"},
 	)})
 	runOperatorCommand(t, c, "pause", "paused")
+	c.WaitForAgreement(time.Minute) // the majority that stored the pause need not include queue-0
 	defer c.Pause("queue-1")()
 	defer c.Pause("queue-2")()
 	c.Kill("scaler-0")

@@ -260,12 +260,13 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 	load := startQueueLoad(t, c, 1, 1, 20) // only for verification; the measured load is below
 	var wg sync.WaitGroup
 	var calls, failedCount atomic.Int64
+	budget := testkit.Stretch(3 * time.Second)
 	for range 4 {
-		client := c.Client(queueclient.Options{Name: "budget", LeaderWait: 3 * time.Second})
+		client := c.Client(queueclient.Options{Name: "budget", LeaderWait: budget})
 		for range 4 {
 			wg.Go(func() {
 				for ctx.Err() == nil {
-					callCtx, cancelCall := context.WithTimeout(t.Context(), 3*time.Second)
+					callCtx, cancelCall := context.WithTimeout(t.Context(), budget)
 					tracked := load.newUncontendedCall()
 					_, err := client.Do(callCtx, acceptOp(load.function, tracked.id))
 					cancelCall()
@@ -273,7 +274,7 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 					if err != nil {
 						tracked.outcomeUnknown.Store(errors.Is(err, queueclient.ErrOutcomeUnknown))
 						failedCount.Add(1)
-						t.Errorf("a write with a budget of 3 s failed: %v", err)
+						t.Errorf("a write with a budget of %v failed: %v", budget, err)
 						continue
 					}
 					tracked.wasAccepted.Store(true)

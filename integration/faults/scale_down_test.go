@@ -43,9 +43,13 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 		})
 	})
 	for _, function := range []string{"mixed", "single"} {
-		if interrupted := rec.InterruptedRequests(t, function); len(interrupted) > 0 {
-			t.Errorf("%d calls of %s were interrupted: %+v", len(interrupted), function, interrupted[0])
-		}
+		// A replica records the end of a WebSocket only after the caller has closed it.
+		c.Eventually(10*time.Second, "all calls of "+function+" are complete", func() error {
+			if interrupted := rec.InterruptedRequests(t, function); len(interrupted) > 0 {
+				return fmt.Errorf("%d were interrupted: %+v", len(interrupted), interrupted[0])
+			}
+			return nil
+		})
 	}
 }
 

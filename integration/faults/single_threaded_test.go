@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -102,12 +103,17 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 	}
 	// The second edge starts calling only after the first has filled the server's backlog.
 	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	bursts, stopBursts := context.WithCancel(t.Context())
 	wg.Go(func() {
-		if got := countStatuses(t, http.MethodPost, url(0), 2*callCount, callCount); got[http.StatusOK] != 2*callCount {
-			t.Errorf("the first edge: %v", got)
+		for isFirst := true; isFirst || bursts.Err() == nil; isFirst = false { // a burst may end before it is reported
+			if got := countStatuses(t, http.MethodPost, url(0), 2*callCount, callCount); got[http.StatusOK] != 2*callCount {
+				t.Errorf("the first edge: %v", got)
+			}
 		}
 	})
 	c.Eventually(time.Minute, "calls wait at the first edge", func() error { return checkRequestsPending(c, "one") })
+	stopBursts()
 	start := time.Now()
 	if got := countStatuses(t, http.MethodGet, url(1), 5, 5); got[http.StatusOK] != 5 {
 		t.Errorf("the second edge: %v", got)

@@ -85,6 +85,25 @@ func (l tlsListener) handshake(clientCert *tls.Certificate) (*x509.Certificate, 
 	return serverCert, fmt.Errorf("%w: %w", errRejected, err)
 }
 
+// awaitAcceptance repeats the handshake, because a listener also closes a connection whose handshake is slow.
+func (l tlsListener) awaitAcceptance(t *testing.T, clientCert *tls.Certificate) (cert *x509.Certificate, err error) {
+	err = cluster.Await(t.Context(), 5*time.Second, func() error {
+		cert, err = l.handshake(clientCert)
+		return err
+	})
+	return cert, err
+}
+
+// awaitRejection repeats the handshake, because a rejection that comes late looks like Raft's silent acceptance.
+func (l tlsListener) awaitRejection(t *testing.T, clientCert *tls.Certificate) error {
+	return cluster.Await(t.Context(), 5*time.Second, func() error {
+		if _, err := l.handshake(clientCert); !errors.Is(err, errRejected) {
+			return errors.Join(errors.New("not rejected"), err)
+		}
+		return nil
+	})
+}
+
 func issueCert(t *testing.T, a *tlsconf.Authority, expiry time.Time, names ...string) *tls.Certificate {
 	t.Helper()
 	cert, key, err := a.Issue(expiry, names...)
@@ -139,7 +158,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		wg.Wait()
 	}
 	forEachListener(func(name string, l tlsListener) {
-		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.authorizedNames...)); err != nil {
+		if _, err := l.awaitAcceptance(t, issueCert(t, oldCA, expiry, l.authorizedNames...)); err != nil {
 			t.Errorf("%s: an authorized certificate: %v", name, err)
 		}
 		for description, clientCert := range map[string]*tls.Certificate{
@@ -148,7 +167,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			"an expired certificate":      issueCert(t, oldCA, time.Now().Add(-time.Minute), l.authorizedNames...),
 			"a certificate of another CA": issueCert(t, newCA, expiry, l.authorizedNames...),
 		} {
-			if _, err := l.handshake(clientCert); !errors.Is(err, errRejected) {
+			if err := l.awaitRejection(t, clientCert); err != nil {
 				t.Errorf("%s: %s: %v", name, description, err)
 			}
 		}
@@ -163,10 +182,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			pidByProcess[name] = c.PID(name)
 		}
 	}
-	infoBefore, err := c.Info(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+
 	var ledger history.Ledger
 	var sentCount, acceptedCount atomic.Int64
 	stop := make(chan struct{})
@@ -199,6 +215,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		})
 	}
 	waitForAccepts(100)
+	infoBefore, err := c.Info(0) // only now, so that elections before the rotation do not count
+	harness.Must(t, err)
 
 	role := func(process string) string { r, _, _ := strings.Cut(process, "-"); return r }
 	rotate := func(step int, description string, replace func(dir, process string) error) {
@@ -235,13 +253,13 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(newCA.PEM())
 	forEachListener(func(name string, l tlsListener) {
-		serverCert, err := l.handshake(issueCert(t, newCA, expiry, l.authorizedNames...))
+		serverCert, err := l.awaitAcceptance(t, issueCert(t, newCA, expiry, l.authorizedNames...))
 		if err != nil {
 			t.Errorf("%s: the new CA's certificate: %v", name, err)
 		} else if _, err := serverCert.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 			t.Errorf("%s shows a certificate of the old CA", name)
 		}
-		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.authorizedNames...)); !errors.Is(err, errRejected) {
+		if err := l.awaitRejection(t, issueCert(t, oldCA, expiry, l.authorizedNames...)); err != nil {
 			t.Errorf("%s: the old CA's certificate: %v", name, err)
 		}
 	})

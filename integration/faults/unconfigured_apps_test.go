@@ -41,21 +41,12 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 			t.Errorf("%s: %d %s, %v", function, status, body, err)
 		}
 	}
+	// An open response keeps the function awake, so that its port stays taken.
+	openResponse, err := cluster.Client.Get(c.URL(0) + "/function/fixed/slow?early=1&ms=3600000")
+	harness.Must(t, err)
+	defer openResponse.Body.Close()
+	harness.Must(t, harness.CheckStatus(openResponse.StatusCode, http.StatusOK, nil, nil))
 	expectResponse("fixed", "/hello/x", "Hello x")
-	stop := make(chan struct{})
-	var keepAwake sync.WaitGroup
-	keepAwake.Go(func() { // keep the function awake, so that its port stays taken
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-				expectResponse("fixed", "/slow?ms=200", "")
-			}
-		}
-	})
-	stopKeepingAwake := sync.OnceFunc(func() { close(stop); keepAwake.Wait() })
-	defer stopKeepingAwake()
 	portTakenPattern := regexp.MustCompile(fmt.Sprintf(`port %d is in use by the function fixed \(pid \d+\)`, fixedPort))
 	for _, path := range []string{"/function/rival/", "/explain/rival", "/"} {
 		c.Eventually(30*time.Second, path+" reports who has the port", func() error { // after the rival's first start
@@ -66,7 +57,7 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 			return nil
 		})
 	}
-	stopKeepingAwake()
+	openResponse.Body.Close()
 	expectResponse("rival", "/hello/y", "Hello y")
 	if n := len(portTakenPattern.FindAllString(c.Output(), -1)); n != 1 {
 		t.Errorf("the terminal reports %d times who has the port:\n%s", n, c.Output())

@@ -51,6 +51,19 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		return err
 	})
 
+	readyReplicas := func() (count int, isKnown bool) {
+		status, body, err := c.Get(0, "/status-function/"+function)
+		var functionStatus struct{ NumberReady int }
+		isKnown = err == nil && status == http.StatusOK && json.Unmarshal(body, &functionStatus) == nil
+		return functionStatus.NumberReady, isKnown
+	}
+	c.Eventually(time.Minute, "the edge has 8 ready replicas", func() error {
+		if count, _ := readyReplicas(); count < 8 {
+			return fmt.Errorf("it has %d", count)
+		}
+		return nil
+	})
+
 	var monitor sync.WaitGroup
 	stop, minReplicasSeen := make(chan struct{}), 8
 	monitor.Go(func() {
@@ -62,10 +75,8 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 			}
 			minReplicasSeen = min(minReplicasSeen, c.Replicas(function))
 			// A draining replica still runs but serves no new calls, so check the ready count too.
-			status, body, err := c.Get(0, "/status-function/"+function)
-			var functionStatus struct{ NumberReady int }
-			if err == nil && status == http.StatusOK && json.Unmarshal(body, &functionStatus) == nil {
-				minReplicasSeen = min(minReplicasSeen, functionStatus.NumberReady)
+			if count, isKnown := readyReplicas(); isKnown {
+				minReplicasSeen = min(minReplicasSeen, count)
 			}
 		}
 	})
@@ -79,8 +90,9 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	c.Kill("edge-1")
 	letFaultPersist(5 * time.Second)
 
-	c.Kill(c.ScalerLeader(0))
-	killedAt := time.Now()
+	leader := c.ScalerLeader(0)
+	killedAt := time.Now() // the successor may lead before Kill returns
+	c.Kill(leader)
 	load.Resize(12 * 8)
 	c.Eventually(30*time.Second, "the new leader reports that the load is unknown", func() error {
 		explanation, err := harness.ExplainScaling(c, 0, function)

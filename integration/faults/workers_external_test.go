@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
@@ -110,7 +109,5 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 			t.Errorf("edge %d: a call to the worker's own name has %v", edge, got.Headers)
 		}
 	}
-	if !strings.Contains(w.Cluster.Log("edge-0"), "an external worker gets no private events") {
-		t.Error("the edge does not warn of a private subscription that has no effect")
-	}
+	waitForLog(w.Cluster, "edge-0", "an external worker gets no private events")
 }

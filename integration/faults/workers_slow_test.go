@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,9 +46,7 @@ func testSlowCallerDoesNotStallWorker(w harness.WorkerCluster) {
 		}
 		_ = unreadResponse.Body.Close()
 	}
-	if !strings.Contains(w.Cluster.Log("edge-0"), "the slowest caller is disconnected") {
-		w.T.Error("the log does not explain why a caller was disconnected")
-	}
+	waitForLog(w.Cluster, "edge-0", "the slowest caller is disconnected")
 }
 
 // The test counts the bytes that arrive before the pong. On a slow link they would translate into delay.
