@@ -12,10 +12,12 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// maxExecDuration is how long one `docker exec` keeps a function awake. It may be a forgotten shell.
+// maxExecDuration is how long one `docker exec` or `docker compose run` keeps a function awake. It may be a
+// forgotten shell.
 const maxExecDuration = 6 * time.Hour
 
 // execSession is a command that runs in a function's container.
@@ -119,5 +121,27 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 				typed.FormatDuration(maxExecDuration)
 		}
 	}
+	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
+		return ""
+	}
+	for _, s := range d.services {
+		isRunning := s.oneOff != nil && s.oneOff.state.Status == plan.Running
+		if isRunning && now.Sub(s.oneOff.state.StartedAt) < maxExecDuration && d.oneOffDependsOn(s.oneOff, w) {
+			return "a container of docker compose run depends on it, which keeps it awake for up to " +
+				typed.FormatDuration(maxExecDuration)
+		}
+	}
 	return ""
+}
+
+// oneOffDependsOn reports whether a container of `docker compose run` names w in depends_on or SlimFaas/DependsOn.
+// The caller holds d.mu.
+func (d *Driver) oneOffDependsOn(oneOff *containerInfo, w *workload) bool {
+	from := workloadKey{project: oneOff.project}
+	dependencies := d.composeDependencies(from, oneOff.labels[composeDependsOn])
+	if oneOff.namespace == d.opts.Namespace {
+		spec, _ := function.Parse(oneOff.functionName, oneOff.annotations())
+		dependencies = append(dependencies, d.preferProject(from, spec.DependsOn)...)
+	}
+	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.names[w.service()].Alias())
 }

@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -51,5 +53,46 @@ func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 	recorder.WaitForWorkload(t, "db", "a new command", isBusy)
 	if isBusyAfter(maxExecDuration) {
 		t.Error("a command counts without limit")
+	}
+}
+
+func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
+	t.Parallel()
+	const onDB, label = "db:service_healthy:false", function.AnnotationDependsOn
+	for name, c := range map[string]struct {
+		labels   map[string]string
+		wantBusy bool
+	}{
+		"depends_on":           {map[string]string{composeDependsOn: onDB}, true},
+		"not a function":       {map[string]string{composeDependsOn: onDB, labelFunction: "false"}, true},
+		"the label":            {map[string]string{label: "db"}, true},
+		"a qualified name":     {map[string]string{label: "db.wiki", composeProject: "shop"}, true},
+		"no dependency":        {nil, false},
+		"another project":      {map[string]string{composeDependsOn: onDB, composeProject: "shop"}, false},
+		"another installation": {map[string]string{label: "db", labelNamespace: "staging"}, false},
+		"a clone":              {map[string]string{composeDependsOn: onDB, labelCloneOf: "app"}, false},
+		"a job run":            {map[string]string{composeDependsOn: onDB, labelRunID: "1"}, false},
+	} {
+		d := newInertDriver(t)
+		d.hasSynced = true
+		db, run := containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "app", "own")
+		d.updateContainer(db.ID, newContainerInfo(db, nil, []string{"proxy"}), true)
+		isBusyAfter := func(delay time.Duration) bool {
+			return d.busyReason(d.workloadByContainer[db.ID], time.Now().Add(delay)) != ""
+		}
+		run.Config.Labels[composeOneOff] = "True"
+		maps.Copy(run.Config.Labels, c.labels)
+		republishes := d.updateService(run.ID, newContainerInfo(run, nil, nil))
+		if isBusyAfter(0) != c.wantBusy || (c.wantBusy && !republishes) {
+			t.Errorf("%s: busy = %v, republishes = %v", name, isBusyAfter(0), republishes)
+		}
+		if isBusyAfter(maxExecDuration) {
+			t.Errorf("%s: it counts without limit", name)
+		}
+		run.State.Status = container.StateExited
+		republishes = d.updateService(run.ID, newContainerInfo(run, nil, nil))
+		if isBusyAfter(0) || (c.wantBusy && !republishes) {
+			t.Errorf("%s: it counts after its exit", name)
+		}
 	}
 }

@@ -22,16 +22,23 @@ type serviceContainer struct {
 	// dependsOn names the services that it uses without waking them. It is empty for functions, jobs and SlimFaas.
 	dependsOn []string
 	aliases   map[string][]string // by network
+	// oneOff is set, instead of dependsOn and aliases, for a container of `docker compose run`.
+	oneOff *containerInfo
 }
 
+// isServiceContainer reports whether Compose created the container. Clones and job runs only imitate its labels.
 func isServiceContainer(labels map[string]string) bool {
-	return labels[composeService] != "" && labels[composeOneOff] != "True"
+	return labels[composeService] != "" && labels[labelCloneOf] == "" && labels[labelRunID] == ""
 }
 
 func newServiceContainer(info *containerInfo) *serviceContainer {
 	s := &serviceContainer{
 		name: info.state.Name, project: info.project, service: info.labels[composeService],
 		state: info.inspected.State.Status, aliases: map[string][]string{},
+	}
+	if info.labels[composeOneOff] == "True" {
+		s.oneOff = info
+		return s
 	}
 	for name, endpoint := range info.inspected.NetworkSettings.Networks {
 		s.aliases[name] = slices.Sorted(slices.Values(endpoint.Aliases))
@@ -67,6 +74,9 @@ func (d *Driver) servicesToInspect(ctx context.Context) (ids []string, err error
 }
 
 func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
+	if s.oneOff != nil {
+		return s.state == listed.State
+	}
 	return s.state == listed.State && listed.NetworkSettings != nil &&
 		maps.EqualFunc(s.aliases, listed.NetworkSettings.Networks,
 			func([]string, *network.EndpointSettings) bool { return true })
@@ -84,7 +94,8 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 		d.services[id] = newServiceContainer(info)
 		after = *d.services[id]
 	}
-	affectsFunctions = before.state != after.state && len(before.dependsOn)+len(after.dependsOn) > 0
+	mayUseFunctions := len(before.dependsOn)+len(after.dependsOn) > 0 || before.oneOff != nil || after.oneOff != nil
+	affectsFunctions = before.state != after.state && mayUseFunctions
 	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
 		names := findAmbiguousNames(d.services)
 		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)
