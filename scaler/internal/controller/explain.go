@@ -173,7 +173,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			"SlimFaas/Scale has no effect, because something else scales this function: "+e.ScaledBy)
 	}
 	if input.Paused {
-		e.Pause = &Pause{Stopped: input.RequestedReplicas == 0 && input.ExistingReplicas == 0}
+		e.Pause = &Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
 	}
 	slices.Sort(e.Inputs.LiveEdges)
 	if st.waitingFor != "" {

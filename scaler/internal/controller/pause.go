@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -21,7 +22,7 @@ const supportCheckAttempts = 4
 
 // Pause describes the pause of a function in an explanation.
 type Pause struct {
-	// Stopped is true once no replica is left, not even a terminating one.
+	// Stopped is true once no replica is left, not even a terminating or frozen one.
 	Stopped bool `json:"Stopped"`
 }
 
@@ -47,6 +48,25 @@ func (t *leaderTerm) pauseRefusal(name string) string {
 		return st.decision.Reason
 	}
 	return f.NoScaleDownReason
+}
+
+// stopFrozenIfPaused stops the frozen replicas of a function that was already asleep when an operator paused it.
+// It returns when to check again, or the zero time.
+func (t *leaderTerm) stopFrozenIfPaused(
+	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
+) time.Time {
+	current := st.currentScale(f)
+	mustStop := f.HasFrozenReplica && st.decisionInput.Paused && st.decision.Kind != decide.Unmanaged
+	if !mustStop || current.DesiredReplicas > 0 || st.scaleRequestInFlight {
+		return time.Time{}
+	}
+	if now.Before(st.retryAt) {
+		return st.retryAt
+	}
+	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
+		Function: f.Name, ForceStop: true, Epoch: t.epoch, IfRevision: current.Revision,
+	})
+	return time.Time{}
 }
 
 // scalerNames lists the running scalers. It normally takes them from their sessions with the queue service.

@@ -38,6 +38,36 @@ func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 	})
 }
 
+func TestPauseAndRestartStopFrozenReplica(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("db", nil)
+		freeze := func(f *orchestrator.Workload) { f.HasFrozenReplica = true }
+		isStopped := func() bool { return !fx.orchestrator.Get("db").HasFrozenReplica }
+		isReportedStopped := func() bool { return fx.explain("db").Pause.Stopped }
+		_ = fx.runAsLeader(1, func() {
+			fx.orchestrator.EditWorkload("db", freeze)
+			fx.assertNever("stopped without a command", 5*time.Second, isStopped)
+			if refusal, err := fx.scalerController.Restart(fx.t.Context(), "db"); refusal != "" || err != nil || !isStopped() {
+				t.Errorf("restart: %q, %v, stopped = %v", refusal, err, isStopped())
+			}
+
+			fx.orchestrator.EditWorkload("db", freeze)
+			fx.orchestrator.SetFailHook(func(string, bool) error { return orchestrator.ErrUnreachable })
+			fx.applyOverrideOp(hold.PauseOp("db"))
+			fx.assertNever("success while it is frozen", 5*time.Second, isReportedStopped)
+			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { // no address, as on a private network
+				f.Replicas = []orchestrator.Replica{{Name: "db-0", Phase: orchestrator.TerminatingOrFailed}}
+			})
+			fx.orchestrator.SetFailHook(nil)
+			fx.waitUntil("the request is retried", time.Minute, isStopped)
+			fx.assertNever("success while it is stopping", 5*time.Second, isReportedStopped)
+			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.Replicas = nil })
+			fx.waitUntil("success", time.Second, isReportedStopped)
+		})
+	})
+}
+
 func TestCallsWaitingForPausedFunctionAreNotSavedAsActivity(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {

@@ -130,6 +130,7 @@ func (t *leaderTerm) reconcile(
 		case drain.Wait:
 			nextPassAt = earliestAfter(nextPassAt, st.drainDeadline(), now)
 			nextPassAt = earliestAfter(nextPassAt, t.planScaleUp(ctx, now, fn, st), now)
+			nextPassAt = earliestAfter(nextPassAt, t.stopFrozenIfPaused(ctx, now, fn, st), now)
 		}
 		nextPassAt = earliestAfter(nextPassAt, t.startIdleChecks(ctx, now, fn, st), now)
 		metrics = append(metrics, FunctionMetrics{

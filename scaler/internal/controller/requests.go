@@ -57,7 +57,7 @@ func (t *leaderTerm) planScaleUp(
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
 		t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 			Function: f.Name, Replicas: max(targetReplicas, st.drain.RemainingReplicas), Victims: stoppableNames(st.drain),
-			ForceStop: st.restart != nil,
+			ForceStop: st.restart != nil || st.decisionInput.Paused,
 			Epoch:     t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
@@ -106,7 +106,7 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain),
-		ForceStop: st.restart != nil,
+		ForceStop: st.restart != nil || st.decisionInput.Paused,
 		Epoch:     t.epoch, IfRevision: st.currentScale(f).Revision,
 	})
 }
@@ -203,6 +203,9 @@ func (t *leaderTerm) handleResult(result taskResult) {
 	case result.err == nil:
 		t.counters.scaleRequests.Add(1)
 		st.backoff, st.retryAt = 0, time.Time{}
+		if result.replicasBefore == 0 && result.request.Replicas == 0 {
+			st.retryAt = now.Add(initialBackoff) // only the watch shows that stopFrozenIfPaused has had its effect
+		}
 		st.recordScaleResponse(result.request.IfRevision, result.response)
 		if st.scalingHistory != nil && result.request.Replicas != result.replicasBefore {
 			st.scalingHistory.RecordChange(now, result.replicasBefore, result.request.Replicas, st.decision.Reason)

@@ -31,8 +31,20 @@ type restart struct {
 // if the restart has begun, or if there is no replica and the next call starts a new one anyway. The error is
 // ErrNotLeading on a standby scaler.
 func (c *Controller) Restart(ctx context.Context, function string) (refusal string, err error) {
-	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) { refusal = t.beginRestart(time.Now(), function) })
-	return refusal, err
+	var stopFrozen *orchestrator.ScaleRequest // or else the next call would resume the old process
+	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
+		refusal = t.beginRestart(time.Now(), function)
+		if f := t.Workloads.Snapshot().Functions[function]; f != nil && f.HasFrozenReplica && f.DesiredReplicas == 0 {
+			stopFrozen = &orchestrator.ScaleRequest{Function: function, ForceStop: true, Epoch: t.epoch, IfRevision: f.Revision}
+		}
+	})
+	if err != nil || refusal != "" || stopFrozen == nil {
+		return refusal, err
+	}
+	if _, err := c.Orchestrator.Scale(ctx, *stopFrozen); err != nil {
+		refusal = "its paused container was not stopped (" + err.Error() + "); try again"
+	}
+	return refusal, nil
 }
 
 func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {

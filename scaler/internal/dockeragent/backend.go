@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -119,6 +120,9 @@ func (w *workload) toWire() wire.LocalWorkload {
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace, state.Image = primary.namespace, primary.image
 		state.Warnings = slices.Clone(primary.warnings)
+	}
+	if w.planner.HasFrozenReplica() {
+		state.Annotations[orchestrator.AnnotationFrozen] = "true"
 	}
 	for _, r := range w.planner.Replicas() {
 		state.Replicas = append(state.Replicas, w.replicaToWire(r))

@@ -95,7 +95,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
 		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
-		NeedsGracePeriod: needsGracePeriod(c),
+		NeedsGracePeriod: needsGracePeriod(c), AutoRemove: c.HostConfig.AutoRemove,
 	}
 	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {

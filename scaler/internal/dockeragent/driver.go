@@ -168,11 +168,11 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, localapi.ErrInvalid, reason)
 	}
 	shouldApply, err := d.publishedState.AdmitScale(s)
-	if shouldApply {
+	if shouldApply || (err == nil && s.End) {
 		d.opts.Log.Info("scaling function",
 			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
 		w.planner.Scale(time.Now(), s.Replicas, s.Victims)
-		if s.End { // stop the removed replicas even if the function normally pauses them
+		if s.End { // stop the removed replicas even if the function normally pauses them, or has already
 			w.planner.ForceStop()
 		}
 		d.reconcile(w)
@@ -324,6 +324,11 @@ func (d *Driver) executeAction(
 	case plan.Start:
 		return a.ID, target.explainStartError(d.engine.startContainer(ctx, a.ID))
 	case plan.Stop:
+		if target.state.Status == plan.Paused { // a frozen process cannot handle its stop signal
+			if err := d.engine.unpauseContainer(ctx, a.ID); err != nil {
+				return a.ID, err
+			}
+		}
 		return a.ID, d.engine.stopContainer(ctx, a.ID, target.inspected.Config)
 	case plan.Kill:
 		return a.ID, d.engine.killContainer(ctx, a.ID)

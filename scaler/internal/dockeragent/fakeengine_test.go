@@ -18,7 +18,9 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // newDriverWithFakeEngine returns a driver whose engine is an HTTP handler. The driver is not started.
@@ -252,5 +254,25 @@ func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
 		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.probe); (err == nil) != wantPass {
 			t.Errorf("%s: %v", healthCommand, err)
 		}
+	}
+}
+
+func TestFrozenContainerIsPublishedUntilItHasStopped(t *testing.T) {
+	t.Parallel()
+	d := newInertDriver(t)
+	d.hasSynced = true
+	shop := runningContainerFixture()
+	shop.State.Status = container.StatePaused
+	shop.Config.Labels[function.AnnotationPort] = "8080"
+	d.updateContainer(shop.ID, newContainerInfo(shop, nil, nil), true)
+	state := d.publishedState.Workload("shop")
+	if state.Annotations[orchestrator.AnnotationFrozen] == "" || len(state.Replicas) != 0 {
+		t.Errorf("asleep: %+v", state)
+	}
+	must[wire.LocalScaled](t)(d.Scale(wire.LocalScale{Function: "shop", Epoch: 1, IfRevision: state.Revision, End: true}))
+	state = d.publishedState.Workload("shop")
+	isStopping := len(state.Replicas) == 1 && state.Replicas[0].State == wire.LocalStopping
+	if state.Annotations[orchestrator.AnnotationFrozen] != "" || !isStopping {
+		t.Errorf("after the request: %+v", state)
 	}
 }

@@ -60,6 +60,9 @@ type Sink interface {
 // precondition, the empty Revision matches any version.
 type Revision string
 
+// AnnotationFrozen is how the Docker agent reports Workload.HasFrozenReplica. Scalers of earlier releases ignore it.
+const AnnotationFrozen = "slimfaas.io/frozen"
+
 // Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.
 type Workload struct {
 	Key               string // unique among all workloads; equal to Name if the driver's names are unique
@@ -99,6 +102,9 @@ type Workload struct {
 	UnreachableReason string
 	// BusyReason describes work that only the driver can see and that keeps the workload awake, or is empty.
 	BusyReason string
+	// HasFrozenReplica means that a process sleeps in a paused container, which Replicas does not list. A request
+	// with ForceStop makes it a terminating replica.
+	HasFrozenReplica bool
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.
 	AmbiguousNames []AmbiguousName
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
@@ -217,7 +223,8 @@ type ScaleRequest struct {
 	Replicas int
 	// Victims are the replicas to stop first when scaling down. A driver that cannot choose ignores them.
 	Victims []string
-	// ForceStop stops the removed replicas even if the orchestrator would normally pause them.
+	// ForceStop stops the removed replicas even if the orchestrator would normally pause them, and those that
+	// it has paused earlier.
 	ForceStop bool
 	// Reason is a human-readable explanation of the change.
 	Reason string

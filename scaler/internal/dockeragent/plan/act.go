@@ -115,7 +115,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 		return Remove, ctr.nextActionAt, true
 	case ctr.Status == Running && f.PausesToSleep && !ctr.IsClone && !ctr.forceStop:
 		return Pause, ctr.nextActionAt, true
-	case ctr.isUp():
+	case ctr.isUp(), ctr.mustStopFrozen():
 		return Stop, ctr.nextActionAt, true
 	}
 	return 0, dueAt, false

@@ -41,6 +41,8 @@ type Container struct {
 	ExitCode            int
 	// AlwaysRestarts means that the restart policy restarts the container regardless of its exit code.
 	AlwaysRestarts bool
+	// AutoRemove means that the engine deletes the container and its anonymous volumes when it stops.
+	AutoRemove bool
 	// IsBeingRecreated means that this is the old or new container of a service that Compose is recreating.
 	// Compose itself starts or removes such a container.
 	IsBeingRecreated bool

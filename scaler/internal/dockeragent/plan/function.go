@@ -84,6 +84,9 @@ func (ctr *trackedContainer) isStopping() bool {
 	return ctr.actionInProgress && (ctr.action == Stop || ctr.action == Kill || ctr.action == Remove)
 }
 
+// mustStopFrozen reports whether the container is still paused although ForceStop applies to it.
+func (ctr *trackedContainer) mustStopFrozen() bool { return ctr.Status == Paused && ctr.forceStop }
+
 // pendingClone is a clone that has yet to be created. Its fields mean the same as in trackedContainer.
 type pendingClone struct {
 	actionInProgress bool
@@ -229,6 +232,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	case c.isUp() && (!old.isUp() || !c.StartedAt.Equal(old.StartedAt)):
 		if !ctr.shouldRun && !ctr.actionInProgress {
 			ctr.shouldRun, ctr.nextActionAt = true, time.Time{} // the user started it
+			ctr.forceStop = false
 		}
 		ctr.stopCause, ctr.failureCount, ctr.lastError = CauseUnknown, 0, ""
 	}
@@ -399,10 +403,21 @@ func (f *Function) Scale(now time.Time, replicas int, victims []string) {
 }
 
 // ForceStop makes the containers that are not wanted stop, even if the function normally pauses to sleep.
+// It spares those that a stop would delete.
 func (f *Function) ForceStop() {
 	for _, ctr := range f.containers {
-		ctr.forceStop = !ctr.shouldRun
+		ctr.forceStop = !ctr.shouldRun && !ctr.AutoRemove
 	}
+}
+
+// HasFrozenReplica reports whether a container sleeps paused, and ForceStop would stop it.
+func (f *Function) HasFrozenReplica() bool {
+	for _, ctr := range f.containers {
+		if ctr.Status == Paused && !ctr.shouldRun && !ctr.forceStop && !ctr.AutoRemove {
+			return true
+		}
+	}
+	return false
 }
 
 // AdjustAfterUserStart corrects the replica count after Observe has been called for an original.
@@ -498,16 +513,17 @@ type Replica struct {
 	Detail     string // human-readable reason why it is not running
 }
 
-// Replicas returns the replicas that are running or wanted, in order.
+// Replicas returns the replicas that are running, stopping or wanted, in order.
 func (f *Function) Replicas() []Replica {
 	var replicas []Replica
-	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.shouldRun || ctr.isUp() }) {
+	isReplica := func(ctr *trackedContainer) bool { return ctr.shouldRun || ctr.isUp() || ctr.mustStopFrozen() }
+	for _, ctr := range f.sortedContainers(isReplica) {
 		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauseCount}
 		switch {
 		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) &&
 			!ctr.isStopping():
 			r.Phase = Up
-		case ctr.isUp() && (!ctr.shouldRun || ctr.Status == Running):
+		case !ctr.shouldRun, ctr.Status == Running:
 			r.Phase = Stopping
 		default:
 			r.Phase, r.Detail = Waiting, ctr.waitingReason()

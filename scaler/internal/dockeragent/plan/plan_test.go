@@ -197,6 +197,23 @@ func TestPauseModePausesOriginalAndRemovesClones(t *testing.T) {
 	sim.scale(0).advance(0).expectReplicasAndActions(0, "pause a")
 }
 
+func TestForceStopStopsFrozenContainerUnlessThatDeletesIt(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t)
+	sim.function.PausesToSleep = true
+	sim.createAndStartByUser("a").scale(0).advance(0).expectReplicasAndActions(0, "pause a")
+	sim.function.ForceStop()
+	sim.advance(0).expectReplicasAndActions(0, "stop a")
+
+	sim.containers["a"].AutoRemove = true
+	sim.startByUser("a").scale(0).advance(0).expectReplicasAndActions(0, "pause a")
+	sim.function.ForceStop()
+	sim.advance(0).expectReplicasAndActions(0)
+	if sim.function.HasFrozenReplica() {
+		t.Error("a scaler would wait for a stop that never comes")
+	}
+}
+
 func TestUserActionsTakePrecedence(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -241,6 +241,8 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		UnreachableReason: src.Unreachable, NoScaleDownReason: src.NoScaleDown, BusyReason: src.Busy,
 		SharesHostAddress: src.SharesAddress,
 	}
+	_, workload.HasFrozenReplica = src.Annotations[orchestrator.AnnotationFrozen]
+	delete(workload.Annotations, orchestrator.AnnotationFrozen) // sleep must not look like a change of configuration
 	for _, name := range src.AmbiguousNames {
 		workload.AmbiguousNames = append(workload.AmbiguousNames, orchestrator.AmbiguousName(name))
 	}

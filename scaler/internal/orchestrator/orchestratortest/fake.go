@@ -233,6 +233,10 @@ func (f *Fake) applyScale(request orchestrator.ScaleRequest) (orchestrator.Scale
 		return scaleState(w), &orchestrator.ConflictError{Function: request.Function, Current: scaleState(w)}
 	}
 	f.highestEpoch = request.Epoch
+	if request.ForceStop && w.HasFrozenReplica {
+		w.HasFrozenReplica = false
+		f.publishWorkload(w)
+	}
 	if request.Replicas != w.DesiredReplicas {
 		f.requestLog = append(f.requestLog,
 			fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
