@@ -6,9 +6,9 @@ export const search = {
     detailedView: true,
     miniSearch: {
       options: {
-        // A name such as ReplicasMin or EDGE_DRAIN is found both whole and by its words.
-        tokenize: (text) => (text.match(/\w+/g) ?? []).flatMap((name) => {
-          const words = name.split(/_+|(?<=[a-z])(?=[A-Z][a-z])/);
+        // A name such as ReplicasMin, EDGE_DRAIN or HTTP/3 is found both whole and by its words.
+        tokenize: (text) => (text.match(/http\/\d|\w+/gi) ?? []).flatMap((name) => {
+          const words = name.split(/[_/]+|(?<=[a-z])(?=[A-Z][a-z])/);
           return words.length > 1 && name !== "SlimFaas" ? [name, ...words] : [name];
         }),
         processTerm: (term) => {
@@ -18,12 +18,14 @@ export const search = {
             " slimfaas t that the there this to what when which why will with you your ";
           if (stopWords.includes(` ${word} `)) return null;
           if (word === "https") return word;
-          const abbreviations = new Map([
-            ["cert", "certificate"], ["certs", "certificate"], ["dlq", "dead letter"], ["k8s", "kubernetes"],
-            ["pdb", "poddisruptionbudget"], ["timezone", "time zone"],
+          const synonyms = new Map([
+            ["argocd", "argo cd"], ["autocomplete", "completion"], ["brew", "homebrew"], ["cert", "certificate"],
+            ["certs", "certificate"], ["dlq", "dead letter"], ["dst", "daylight saving"], ["k8s", "kubernetes"],
+            ["letsencrypt", "let encrypt"], ["pdb", "poddisruptionbudget"], ["ram", "memory"],
+            ["throttle", "rate limit"], ["timezone", "time zone"], ["virtualenv", "venv"], ["whitelist", "allowlist"],
           ]);
           // Reduce "stops", "stopped" and "stopping" to one stem.
-          return (abbreviations.get(word) ?? word).split(" ").map((part) => part
+          return (synonyms.get(word) ?? word).split(" ").map((part) => part
             .replace(/(?<=\w\w)ie[sd]$/, "y")
             .replace(/(?<=\w\w[^s])s$/, "")
             .replace(/(?<=\w{3})(ing|ed|e)$/, "")
@@ -33,6 +35,9 @@ export const search = {
       searchOptions: {
         fuzzy: (term) => (term.length > 5 ? 1 : false),
         prefix: (term, i, terms) => term.length > 3 || i === terms.length - 1,
+        // An exact word outweighs its completions, and all words of a query outweigh one that is repeated.
+        weights: { fuzzy: 0.15, prefix: 0.1 },
+        bm25: { k: 0.6, b: 0.4, d: 0.5 },
         // The references and the upgrade table mention nearly every word, and would displace the guides. They rank
         // lower, except for the name of a setting, metric, annotation, command or problem.
         boostDocument: (id, term, { title }) => {
