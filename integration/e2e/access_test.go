@@ -44,7 +44,7 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 		harness.WaitForReadyReplicas(c, "open", 1)
 		harness.WaitForReadyReplicas(c, "closed", 1)
 		port := c.Ports()["edge-0"]["public"]
-		externalAddr, internalAddr := fmt.Sprintf("%s:%d", externalIP, port), fmt.Sprintf("127.0.0.1:%d", port)
+		externalAddr := fmt.Sprintf("%s:%d", externalIP, port)
 
 		privateTargets := []string{
 			"/function/closed/", "/function/closed", "/function/closed/x", "/FUNCTION/closed/x", "/function/open/admin",
@@ -97,8 +97,8 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 			"/function/closed/x": 200, "/function/open/admin": 200, "/async-function/closed/x": 202,
 			"/publish-event/inside/x": 204, "/explain/open": 200, "/cluster": 200,
 		} {
-			if got := sendRawRequest(t, internalAddr, "GET", target); got != want {
-				t.Errorf("from an internal address %s returned %d, want %d", target, got, want)
+			if got, _, err := doWhenAvailable(c, 0, "GET", target, nil); got != want {
+				t.Errorf("from an internal address %s returned %d (%v), want %d", target, got, err, want)
 			}
 		}
 	})

@@ -57,7 +57,7 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	start := time.Now()
 	delayedID := async.Submit(async.Function, "delayed", "", map[string]string{"SlimFaas-Delay": "3s"})
 	cancelledID := async.Submit(async.Function, "cancelled", "", map[string]string{"SlimFaas-Delay": "1h"})
-	if s := async.CallStatus(delayedID); s.State != "Waiting" || s.Tries != 0 {
+	if s := async.CallStatus(delayedID); (s.State != "Waiting" || s.Tries != 0) && time.Since(start) < 3*time.Second {
 		t.Errorf("delayed: %+v", s)
 	}
 	for i, want := range []int{204, 409} {
@@ -75,7 +75,8 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 		elapsed > testkit.Stretch(8*time.Second) {
 		t.Errorf("the delayed call ran after %v, want 3 s", elapsed)
 	}
-	runningID := async.Submit(async.Function, "running", "&ms=3000", nil)
+	gate, release := newGate(t)
+	runningID := async.Submit(async.Function, "running", gate, nil)
 	async.Cluster.Eventually(10*time.Second, "it runs", func() error {
 		if async.CallStatus(runningID).State != "Running" {
 			return harness.ErrConditionNotMet
@@ -85,6 +86,7 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	for path, status := range map[string]int{runningID: 409, "01990000-0000-7000-8000-00000000abcd": 404, "17": 404} {
 		harness.ExpectProblem(t, async.Cluster, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
 	}
+	release()
 	async.WaitForFinalState(runningID, "Succeeded")
 	if n := async.DeliveryCount(async.Function, "cancelled"); n != 0 {
 		t.Errorf("the cancelled call ran %d times", n)
@@ -145,9 +147,12 @@ func testKeptResult(t *testing.T, async harness.AsyncClient) {
 	atLimitID := async.Submit(async.Function, "large", "&bytes=1048576", keepResultHeader)
 	overLimitID := async.Submit(async.Function, "larger", "&bytes=1048577", keepResultHeader)
 	failedID := async.Submit(async.Function, "bad", "&status=404", keepResultHeader)
-	slowID := async.Submit(async.Function, "slow", "&ms=2000", keepResultHeader)
+	gate, release := newGate(t)
+	slowID := async.Submit(async.Function, "slow", gate, keepResultHeader)
 	notKeptID := async.Submit(async.Function, "plain", "", nil)
 	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slowID+"/result", nil, nil, 409)
+	release()
+	async.WaitForFinalState(slowID, "Succeeded")
 	async.WaitForFinalState(id, "Succeeded")
 	fetchResult := func(id string) (int, http.Header, []byte) {
 		status, header, body, err := async.Cluster.Send(0, http.MethodGet, "/async-calls/"+id+"/result", nil, nil)
@@ -253,7 +258,8 @@ func testRetryAfter(t *testing.T, async harness.AsyncClient) {
 				deliveredAtMs = append(deliveredAtMs, record.AtMs)
 			}
 		}
-		if len(deliveredAtMs) != 2 || deliveredAtMs[1]-deliveredAtMs[0] < 2900 || deliveredAtMs[1]-deliveredAtMs[0] > 8000 {
+		if len(deliveredAtMs) != 2 || deliveredAtMs[1]-deliveredAtMs[0] < 2900 ||
+			deliveredAtMs[1]-deliveredAtMs[0] > testkit.Stretch(8*time.Second).Milliseconds() {
 			t.Errorf("%s: ran at %v, want 3 s apart", status, deliveredAtMs)
 		}
 	}

@@ -102,10 +102,11 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		if n := len(rec.All(t, "watched")); n != 0 {
 			t.Errorf("a non-waking request woke the function: %d records", n)
 		}
-		waitForOK("/function/watched/", nil, "")
-		if status, _, body, _ := send("GET", "/function/watched/live", nil, ""); status != 200 {
-			t.Errorf("a non-waking request to an awake function: %d %s", status, body)
-		}
+		c.Eventually(20*time.Second, "an awake function gets a non-waking request", func() error {
+			waitForOK("/function/watched/", nil, "") // repeated, because it stays awake for only 2 s
+			status, body, err := c.Get(0, "/function/watched/live")
+			return harness.CheckStatus(status, 200, body, err)
+		})
 		c.Eventually(30*time.Second, "the function sleeps despite constant monitoring", func() error {
 			if status, _, body, _ := send("GET", "/function/watched/", monitorHeader, ""); status != 200 && status != 503 {
 				t.Errorf("%d %s", status, body)

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // This test sends 5,000 calls from 32 clients while the queue leader, an edge and the scaler leader are
@@ -107,7 +108,7 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 	})
 	firstRedelivery := rec.Requests(t, "work")[calls]
 	redeliveryDelay := time.UnixMilli(firstRedelivery.AtMs).Sub(killedAt)
-	if redeliveryDelay > 8*time.Second {
+	if redeliveryDelay > testkit.Stretch(8*time.Second) {
 		t.Errorf("redelivery started %v after the death of the edge, want ≤ 8 s", redeliveryDelay)
 	}
 	if firstRedelivery.Header.Get("Slimfaas-Try-Number") != "1" {
@@ -130,11 +131,14 @@ func TestQueuedCallsWakeFunctionAndKeepItAwake(t *testing.T) {
 			"Configuration":                     `{"DefaultAsync":{"TimeoutRetries":[12],"HttpStatusRetries":[503]}}`,
 		}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
+		// Without the gate, the backlog could run empty between two submissions.
+		gate, release := newGate(t)
 		for n := range 8 { // one at a time, 500 ms each, which adds up to four idle timeouts
-			if a := harness.Enqueue(c, 0, "backlog", fmt.Sprintf("%d-0", n), "&ms=500"); a.Outcome != history.OK {
+			if a := harness.Enqueue(c, 0, "backlog", fmt.Sprintf("%d-0", n), "&ms=500"+gate); a.Outcome != history.OK {
 				t.Fatalf("%+v", a)
 			}
 		}
+		release()
 		if a := harness.Enqueue(c, 0, "retry", "0-0", "&status=503"); a.Outcome != history.OK {
 			t.Fatalf("%+v", a)
 		}

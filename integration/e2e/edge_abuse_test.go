@@ -47,6 +47,7 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 			harness.Function{Name: "never", Env: map[string]string{"START_DELAY_MS": "3600000"}},
 		),
 	})
+	harness.WaitForReadyReplicas(c, "app", 1) // the calls below do not wait for it
 	address := strings.TrimPrefix(c.URL(0), "http://")
 	for _, attack := range []struct {
 		name      string

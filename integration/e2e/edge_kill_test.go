@@ -53,10 +53,11 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 	for kill := range killCount {
 		var calls sync.WaitGroup
 		var interruptedCount atomic.Int64
+		gate, release := newGate(t)
 		acceptedBeforeRound := len(acceptedIDs) // no goroutine is appending now
 		for i := range concurrentCalls {
 			calls.Go(func() { // in flight when the edge dies
-				res, err := client.Get(c.URL(0) + "/function/work/?ms=3000")
+				res, err := client.Get(c.URL(0) + "/function/work/?ms=0" + gate)
 				if err != nil {
 					interruptedCount.Add(1)
 					return
@@ -94,6 +95,7 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 		})
 		oldPID := c.PID("edge-0")
 		c.Kill("edge-0")
+		release()
 		calls.Wait()
 		t.Logf("kill %d: %d of %d sync calls were interrupted", kill+1, interruptedCount.Load(), concurrentCalls)
 		harness.WaitForEdgeRestart(c, 0, oldPID)

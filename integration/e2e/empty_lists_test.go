@@ -61,7 +61,7 @@ func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job s
 		"/async-calls?state=Dead&function=" + function,
 		"/jobs/status", "/job/" + job, "/job-schedules/" + job, "/explain/job/" + job, "/debug/store",
 	} {
-		status, respBody, err := c.Get(0, path)
+		status, respBody, err := doWhenAvailable(c, 0, http.MethodGet, path, nil)
 		if err := harness.CheckStatus(status, http.StatusOK, respBody, err); err != nil {
 			t.Errorf("GET %s: %v", path, err)
 			continue

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -47,10 +48,10 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		return nil
 	})
 	event := bytes.Repeat([]byte("e"), 1<<10)
-	publish := func(t *testing.T, key string, callDurationMs int) (elapsed time.Duration) {
+	publish := func(t *testing.T, key, query string) (elapsed time.Duration) {
 		t.Helper()
 		start := time.Now()
-		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, callDurationMs),
+		status, body, err := c.Do(0, http.MethodPost, "/publish-event/all/"+key+"?"+query,
 			http.Header{"Prefer": {"return=representation"}}, event)
 		elapsed = time.Since(start)
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
@@ -82,7 +83,7 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		publish(t, "first", 0)
+		publish(t, "first", "ms=0")
 		sharesAfter, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err == nil && sharesAfter < sharesBefore+2 {
 			err = fmt.Errorf("%.0f shares", sharesAfter-sharesBefore)
@@ -103,7 +104,7 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	var durationsViaEdges, directDurations []time.Duration
 	for round := range rounds {
 		key := fmt.Sprintf("round-%d", round)
-		durationsViaEdges = append(durationsViaEdges, publish(t, key, 0))
+		durationsViaEdges = append(durationsViaEdges, publish(t, key, "ms=0"))
 		for replica, n := range countCallsByReplica(t, key) {
 			if n != 1 {
 				t.Errorf("%s: replica %s was called %d times", key, replica, n)
@@ -118,23 +119,41 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		2*testkit.Percentile(directDurations, 50))
 	t.Logf("one process posts to them directly in %v", testkit.Percentile(directDurations, 50).Round(time.Millisecond))
 
-	// An edge makes 64 calls at a time, so delivering the killed edge's share takes callDurationMs, or five
-	// times that at full size.
-	callDurationMs := chaos.ChooseSize(300, 1500)
-	edgeKilled := make(chan struct{})
-	go func() {
-		defer close(edgeKilled)
-		c.Eventually(10*time.Second, "the event is in flight", func() error {
-			if len(countCallsByReplica(t, "killed")) < replicas/2 {
-				return harness.ErrConditionNotMet
+	// The replicas hold their calls until the kill. An edge makes only 64 calls at a time, so at full size the calls
+	// take a fixed time instead.
+	var elapsed time.Duration
+	var callsByReplica map[string]int
+	attempt := 0
+	c.Eventually(time.Minute, "an edge is killed while it delivers its share", func() (err error) {
+		attempt++
+		key := fmt.Sprint("killed-", attempt)
+		query, release := newGate(t)
+		minCalls := replicas
+		if chaos.IsFullSize {
+			query = "ms=1500"
+			minCalls = replicas / 2
+		}
+		sharesBefore := countEndedShares(t, c)
+		var killer sync.WaitGroup
+		killer.Go(func() {
+			defer release()
+			c.Eventually(10*time.Second, "the event is in flight", func() error {
+				if len(countCallsByReplica(t, key)) < minCalls {
+					return harness.ErrConditionNotMet
+				}
+				return nil
+			})
+			if countEndedShares(t, c) > sharesBefore {
+				err = errors.New("the first edge took back the share of an edge that was slow to respond")
+				return
 			}
-			return nil
+			c.Kill("edge-2")
 		})
-		c.Kill("edge-2")
-	}()
-	elapsed := publish(t, "killed", callDurationMs)
-	<-edgeKilled
-	callsByReplica := countCallsByReplica(t, "killed")
+		elapsed = publish(t, key, query)
+		killer.Wait()
+		callsByReplica = countCallsByReplica(t, key)
+		return err
+	})
 	replicasCalledTwice := 0
 	for replica, n := range callsByReplica {
 		if n > 2 {
@@ -150,6 +169,14 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	if len(callsByReplica) != replicas || replicasCalledTwice > replicas/3+1 || replicasCalledTwice == 0 {
 		t.Errorf("%d of %d replicas called, %d of them twice", len(callsByReplica), replicas, replicasCalledTwice)
 	}
+}
+
+// countEndedShares returns how many of the shares that the first edge offered were completed or taken back.
+func countEndedShares(t *testing.T, c *cluster.Cluster) float64 {
+	t.Helper()
+	count, err := harness.SumEdgeMetric(c, "slimfaas_edge_event_shares_total")
+	harness.Must(t, err)
+	return count
 }
 
 // postAll posts body to every address, 64 at a time as an edge does, and returns how long that took.

@@ -65,20 +65,19 @@ func TestIdleCheckLetsBackgroundWorkFinish(t *testing.T) {
 		status, body, err := c.Get(0, "/function/"+name+"/hello/x")
 		harness.Must(t, harness.CheckStatus(status, http.StatusOK, body, err))
 	}
-	command := func(line string) func() string { return func() string { return cli.Run(line, 0, "") } }
 
-	c.Eventually(timeout, "ls shows the work", expectText("it is busy: the response to GET /work", command("ls")))
-	c.Eventually(timeout, "explain shows the work", expectText("fn-endless-0: busy", command("explain endless")))
-	c.Eventually(timeout, "sleep refuses", expectText("endless stays awake: it is busy", command("sleep endless")))
-	if shown := cli.Run("explain endless --json", 0, "IdleCheck") + c.Log("scaler-0"); strings.Contains(shown, "s3cret") {
+	awaitOutput(t, cli, "ls", "it is busy: the response to GET /work")
+	awaitOutput(t, cli, "explain endless", "fn-endless-0: busy")
+	awaitOutput(t, cli, "sleep endless", "endless stays awake: it is busy")
+	shown := awaitOutput(t, cli, "explain endless --json", "IdleCheck") + c.Log("scaler-0")
+	if strings.Contains(shown, "s3cret") {
 		t.Errorf("a header value is shown: %s", shown)
 	}
 	c.Eventually(timeout, "--force stops it", func() error { // repeated, because it skips the check only for a while
 		cli.Run("sleep endless --force", 0, "")
 		return harness.AsleepCondition(c, "endless")()
 	})
-	c.Eventually(timeout, "a port of another program is refused",
-		expectText("belongs to another program", command("explain foreign")))
+	awaitOutput(t, cli, "explain foreign", "belongs to another program")
 
 	for _, name := range []string{"asked", "measured", "endless", "failing"} {
 		c.Eventually(timeout, name+" sleeps", harness.AsleepCondition(c, name))

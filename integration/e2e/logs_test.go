@@ -74,13 +74,16 @@ func TestLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stamped.Body.Close()
+	stampedLines := bufio.NewReader(stamped.Body)
+	_, err = stampedLines.Peek(1) // the header may arrive before the last line has been looked up
+	harness.Must(t, err)
 	if err := os.WriteFile(fifoPath, []byte("chapter two\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	expectNextLine("chapter two")
 	expectNextLine("the end")
 	expectNextLine("") // the response ends with the run
-	if text, err := io.ReadAll(stamped.Body); err != nil ||
+	if text, err := io.ReadAll(stampedLines); err != nil ||
 		!regexp.MustCompile(`^\S+Z chapter one\n\S+Z chapter two\n\S+Z the end\n`).Match(text) {
 		t.Errorf("following with timestamps gave %q, %v", text, err)
 	}

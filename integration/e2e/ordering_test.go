@@ -35,7 +35,7 @@ func TestOrderingKeysAndRateLimit(t *testing.T) {
 	async.WaitForFinalState(async.Submit("mailer", "first", "", nil), "Succeeded")
 	async.Submit("mailer", "second", "", nil)
 	operator.Expect(202, "POST /publish-stream/mailer")
-	cli.Run("explain mailer", 0, "1/1h; at this rate, the backlog of 2 will be done in ")
+	awaitOutput(t, cli, "explain mailer", "1/1h; at this rate, the backlog of 2 will be done in ")
 
 	testBlockedKey(async, operator, cli)
 	testOrderingKeyHeaders(t, operator)
@@ -72,7 +72,7 @@ func testBlockedKey(async harness.AsyncClient, operator harness.HostClient, cli 
 	operator.Await(200, "GET /explain/shop", "OrderingKeys")
 	cli.Run("ls", 0, `shop has a blocked ordering key, "order-42".`)
 	cli.Run("doctor", 1, "slimfaas calls "+holder+" --cancel")
-	cli.Run("explain shop", 0, `"order-42": 1 waiting behind call `+holder)
+	awaitOutput(t, cli, "explain shop", `"order-42": 1 waiting behind call `+holder)
 	cli.Run("calls shop", 0, "waits for its ordering key")
 	cli.Run("calls "+blocked, 0, "Call "+holder+" holds")
 	cli.Run("calls "+holder+" --cancel", 0, "cancelled")

@@ -75,8 +75,8 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 			}
 			return nil
 		})
-		time.AfterFunc(time.Second, func() { isDown.Store(false) })
 		start := time.Now()
+		time.AfterFunc(time.Second, func() { isDown.Store(false) })
 		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 ||
 			time.Since(start) < 500*time.Millisecond {
 			t.Errorf("a call meanwhile: %d %s, %v, after %v", status, body, err, time.Since(start))

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -165,8 +164,7 @@ func TestSchedules(t *testing.T) {
 	}
 	// An application registers its schedule at every start, and the queue node restarts in between.
 	jobs.CheckScheduleIdempotencyKey("private", `{"Schedule":"0 3 * * *"}`, func() {
-		c.Signal("queue-0", syscall.SIGTERM)
-		harness.WaitForHealthyQueue(c, 30*time.Second)
+		harness.RestartQueueNode(c, "queue-0")
 	})
 
 	type jobStatus struct {

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -91,8 +92,9 @@ func (p *parserFunctions) serveStrict(conn net.Conn) {
 		target, err := readStrictRequest(r)
 		if err != nil {
 			// A truncated request is no violation: the edge aborts a request whose body turns out to be
-			// invalid.
-			if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !os.IsTimeout(err) {
+			// invalid. A client that closes without reading its response causes a reset.
+			if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !os.IsTimeout(err) &&
+				!errors.Is(err, syscall.ECONNRESET) {
 				p.mu.Lock()
 				p.violations = append(p.violations, err.Error())
 				p.mu.Unlock()
@@ -380,7 +382,10 @@ func expandTemplate(request, function, id string) string {
 // testRequestSmuggling sends each case to each function on a new connection, followed by a normal request. No
 // function may see a smuggled request, or any request twice.
 func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, p *parserFunctions) {
-	type testRequest struct{ parser, id, request string }
+	type testRequest struct {
+		parser, id, request string
+		timeout             time.Duration
+	}
 	work := make(chan testRequest)
 	var senders sync.WaitGroup
 	var mu sync.Mutex
@@ -394,7 +399,7 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 					t.Errorf("the edge does not accept a connection: %v", err)
 					continue
 				}
-				_ = conn.SetDeadline(time.Now().Add(3 * time.Second)) // in some cases the edge waits for more input
+				_ = conn.SetDeadline(time.Now().Add(s.timeout))
 				_, _ = io.WriteString(conn, s.request)
 				if !strings.HasPrefix(s.request, "PRI ") {
 					_, _ = fmt.Fprintf(conn, "GET /function/%s/after-%s HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n",
@@ -418,13 +423,15 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 			for _, s := range smugglingCases() {
 				id := fmt.Sprintf("i%016xz", chaos.Uint64())
 				request := expandTemplate(s.request, parser, id)
+				timeout := 3 * time.Second // in some cases the edge waits for more input
 				if s.valid {
+					timeout = time.Minute // disconnecting early would cancel a request that must arrive
 					mu.Lock()
 					validRequests[parser+" /"+id] = request
 					mu.Unlock()
 				}
 				sentCount++
-				work <- testRequest{parser, id, request}
+				work <- testRequest{parser, id, request, timeout}
 			}
 		}
 	}

@@ -276,8 +276,10 @@ func testInvalidStreamInput(s streamClient) {
 
 func testStreamExplanations(s streamClient) {
 	s.await(200, "GET /explain/billing", "disagree about SlimFaas/StreamMaxAge", "200000 instead of 100000")
-	if got := s.expect(200, "GET /explain/shipping"); strings.Contains(got.Body, "disagree") {
-		s.t.Errorf("the function whose retention applies has a warning: %s", got.Body)
+	status, body, err := doWhenAvailable(s.cluster, s.edge, http.MethodGet, "/explain/shipping", nil)
+	harness.Must(s.t, harness.CheckStatus(status, http.StatusOK, body, err))
+	if strings.Contains(string(body), "disagree") {
+		s.t.Errorf("the function whose retention applies has a warning: %s", body)
 	}
 	s.await(200, "GET /data/streams/disputed/metadata?details=true", `"Refused":[{`)
 	refusal := getStreamJSON[streams.Stream](s, "/disputed/metadata?details=true").Refused[0]

@@ -36,14 +36,14 @@ func TestReplicasFollowQueueLengthTrigger(t *testing.T) {
 			}
 			return err
 		})
-		status, body, err := c.Do(0, "POST", "/debug/promql/eval", nil,
+		status, body, err := doWhenAvailable(c, 0, "POST", "/debug/promql/eval",
 			[]byte(`{"query":"`+query+`","deployment":"triggered"}`))
 		var resp struct{ Value float64 }
 		if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &resp) != nil ||
 			resp.Value < 5 {
 			t.Errorf("evaluating the query as an operator: %v %s", err, body)
 		}
-		status, body, err = c.Get(0, "/debug/store")
+		status, body, err = doWhenAvailable(c, 0, "GET", "/debug/store", nil)
 		if err := harness.CheckStatus(status, 200, body, err); err != nil ||
 			!strings.Contains(string(body), `"slimfaas_function_queue_ready_items"`) {
 			t.Errorf("/debug/store: %v %s", err, body)

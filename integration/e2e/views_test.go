@@ -99,9 +99,9 @@ func testJobResults(t *testing.T, c *cluster.Cluster, cli harness.CLI) {
 	cli.Run("run report 3 --wait", 1, "exit code 3")
 	cli.Run("jobs", 0, "failed 2 times in a row")
 	expectPattern(t, cli.Run("jobs report", 0, ""), `Failed .* ago +\d+m?s +.*3`)
-	expectPattern(t, cli.Run("explain job/report", 0, "slimfaas logs job/report"),
+	expectPattern(t, awaitOutput(t, cli, "explain job/report", "slimfaas logs job/report"),
 		schedule+`, next run in \w+\s+Last run: +Failed \w+ ago, after .*\s+Error: +failed 2 times in a row`)
-	cli.Run("explain job/report --json", 0, `"ConsecutiveFailures": 2`)
+	awaitOutput(t, cli, "explain job/report --json", `"ConsecutiveFailures": 2`)
 	cli.Run("explain report", 1, "slimfaas explain job/report")
 	cli.Run("run report 0 --wait", 0, "")
 	expectPattern(t, cli.Run("jobs", 0, ""), `report +\w+ +0 +0 +`+schedule+` +in \w+ +Succeeded`)

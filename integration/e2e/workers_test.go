@@ -88,8 +88,9 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 	harness.Must(w.T, worker.Send(websocket.TextMessage, []byte(`{"type":5,"correlationId":"p","payload":null}`)))
 	w.WaitForWorker(worker, "the ping gets a response", func(h dialin.History) bool { return h.Pongs == 1 })
 	w.ExpectStatus(1, http.MethodPost, "/wake-function/mirror", nil, http.StatusNoContent)
-	if _, got := w.ExpectStatus(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "WebSocket workers") {
-		w.T.Errorf("explain: %s", got)
+	status, explanation, err := doWhenAvailable(w.Cluster, 1, http.MethodGet, "/explain/mirror", nil)
+	if status != http.StatusOK || !strings.Contains(string(explanation), "WebSocket workers") {
+		w.T.Errorf("explain: %d %s %v", status, explanation, err)
 	}
 	if out, err := harness.RunEdgeClient(w.T, w.Cluster.URL(2), "", "ls"); err != nil || !strings.Contains(out, "mirror") {
 		w.T.Errorf("ls: %s %v", out, err)

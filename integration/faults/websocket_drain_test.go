@@ -104,10 +104,7 @@ func TestWebSocketsCloseBeforeEveryStop(t *testing.T) {
 				stack := stack.With(t)
 				sockets := openWebSocketOnEachReplica(t, stack, c.function, c.replicas)
 				if c.method != "" {
-					status, body, err := stack.Do(0, c.method, c.path, nil, nil)
-					if err != nil || status >= 300 {
-						t.Fatalf("%s %s: %d %s %v", c.method, c.path, status, body, err)
-					}
+					requestStop(t, stack, c.method, c.path)
 				}
 				expectStopsWithoutWebSockets(t, stack, records, c.function, c.replicas)
 				for _, socket := range sockets {
@@ -124,6 +121,21 @@ func TestWebSocketsCloseBeforeEveryStop(t *testing.T) {
 		socket := openSilentWebSocket(t, stack, 1, "edge")
 		stack.Signal("edge-1", syscall.SIGTERM)
 		socket.awaitClose(t)
+	})
+}
+
+// requestStop sends a request that causes a stop, and repeats it if the scaler is too slow to respond.
+func requestStop(t *testing.T, c *cluster.Cluster, method, path string) {
+	t.Helper()
+	c.Eventually(time.Minute, "the scaler responds", func() error {
+		status, body, err := c.Do(0, method, path, nil, nil)
+		if strings.Contains(string(body), "Scaler unavailable") {
+			return fmt.Errorf("%d %s", status, body)
+		}
+		if err != nil || status >= 300 {
+			t.Fatalf("%s %s: %d %s %v", method, path, status, body, err)
+		}
+		return nil
 	})
 }
 

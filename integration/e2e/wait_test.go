@@ -1,0 +1,54 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// newGate returns a query parameter, starting with "&", that makes the recorder hold a call until release is called.
+func newGate(t *testing.T) (query string, release func()) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "gate")
+	return "&until=" + url.QueryEscape(path), func() { harness.Must(t, os.WriteFile(path, nil, 0o600)) }
+}
+
+// doWhenAvailable repeats a request while it gets 503, as /explain and /debug do if the scaler is slow to respond.
+func doWhenAvailable(
+	c *cluster.Cluster, edge int, method, path string, body []byte,
+) (status int, respBody []byte, err error) {
+	c.Eventually(30*time.Second, path+" is available", func() error {
+		status, respBody, err = c.Do(edge, method, path, nil, body)
+		if status == http.StatusServiceUnavailable {
+			return fmt.Errorf("%d %s", status, respBody)
+		}
+		return nil
+	})
+	return status, respBody, err
+}
+
+// awaitOutput repeats a command until it succeeds and prints want, and returns its output. It is for commands that ask
+// the scaler, which may be slow to respond or may not know of a change yet.
+func awaitOutput(t *testing.T, cli harness.CLI, commandLine, want string) string {
+	t.Helper()
+	var out []byte
+	err := cluster.Await(t.Context(), time.Minute, func() (err error) {
+		out, err = newCommand(t.Context(), cli, commandLine).CombinedOutput()
+		if err == nil && !strings.Contains(string(out), want) {
+			return fmt.Errorf("nothing about %q", want)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatalf("slimfaas %s: %v:\n%s", commandLine, err, out)
+	}
+	return string(out)
+}
