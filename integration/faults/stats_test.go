@@ -17,7 +17,6 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/histogram"
 	"github.com/slimfaas/slimfaas/shared/stats"
-	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 func TestStatistics(t *testing.T) {
@@ -77,9 +76,7 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	want := 1 - awakeSeconds/elapsedSeconds
 	output := slimfaasOutput(c, "savings")
 	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", asleepFraction, want, got.ReplicaMemory, output)
-	// The test and the scaler see the wake and the stop at different times.
-	tolerance := 0.02 * testkit.Stretch(time.Second).Seconds()
-	if math.Abs(asleepFraction-want) > tolerance || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
+	if math.Abs(asleepFraction-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
 		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.SourceMeasured ||
 		savingsAfter.Own.Memory == 0 {
 		t.Errorf("%+v", savingsAfter)

@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -56,9 +57,12 @@ type tlsListener struct {
 // errRejected means that the listener closed the connection during or right after the handshake.
 var errRejected = errors.New("refused")
 
+// rejectionWait is how long a listener must stay silent for a client to count as accepted.
+const rejectionWait = 300 * time.Millisecond
+
 // handshake connects and returns the listener's certificate. It also waits briefly for a rejection, which
 // with TLS 1.3 arrives only after the client's handshake has completed.
-func (l tlsListener) handshake(clientCert *tls.Certificate) (*x509.Certificate, error) {
+func (l tlsListener) handshake(clientCert *tls.Certificate, wait time.Duration) (*x509.Certificate, error) {
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}
 	if clientCert != nil {
 		config.Certificates = []tls.Certificate{*clientCert}
@@ -76,7 +80,7 @@ func (l tlsListener) handshake(clientCert *tls.Certificate) (*x509.Certificate, 
 	serverCert := conn.ConnectionState().PeerCertificates[0]
 	// A listener that accepts the client either sends something (HTTP/2 settings, the NATS greeting) or, for
 	// Raft, waits.
-	_ = raw.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
+	_ = raw.SetReadDeadline(time.Now().Add(wait))
 	_, err = conn.Read(make([]byte, 1))
 	var netErr net.Error
 	if err == nil || errors.As(err, &netErr) && netErr.Timeout() {
@@ -88,20 +92,10 @@ func (l tlsListener) handshake(clientCert *tls.Certificate) (*x509.Certificate, 
 // awaitAcceptance repeats the handshake, because a listener also closes a connection whose handshake is slow.
 func (l tlsListener) awaitAcceptance(t *testing.T, clientCert *tls.Certificate) (cert *x509.Certificate, err error) {
 	err = cluster.Await(t.Context(), 5*time.Second, func() error {
-		cert, err = l.handshake(clientCert)
+		cert, err = l.handshake(clientCert, rejectionWait)
 		return err
 	})
 	return cert, err
-}
-
-// awaitRejection repeats the handshake, because a rejection that comes late looks like Raft's silent acceptance.
-func (l tlsListener) awaitRejection(t *testing.T, clientCert *tls.Certificate) error {
-	return cluster.Await(t.Context(), 5*time.Second, func() error {
-		if _, err := l.handshake(clientCert); !errors.Is(err, errRejected) {
-			return errors.Join(errors.New("not rejected"), err)
-		}
-		return nil
-	})
 }
 
 func issueCert(t *testing.T, a *tlsconf.Authority, expiry time.Time, names ...string) *tls.Certificate {
@@ -167,7 +161,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			"an expired certificate":      issueCert(t, oldCA, time.Now().Add(-time.Minute), l.authorizedNames...),
 			"a certificate of another CA": issueCert(t, newCA, expiry, l.authorizedNames...),
 		} {
-			if err := l.awaitRejection(t, clientCert); err != nil {
+			if _, err := l.handshake(clientCert, testkit.Stretch(rejectionWait)); !errors.Is(err, errRejected) {
 				t.Errorf("%s: %s: %v", name, description, err)
 			}
 		}
@@ -259,7 +253,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		} else if _, err := serverCert.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 			t.Errorf("%s shows a certificate of the old CA", name)
 		}
-		if err := l.awaitRejection(t, issueCert(t, oldCA, expiry, l.authorizedNames...)); err != nil {
+		oldCert := issueCert(t, oldCA, expiry, l.authorizedNames...)
+		if _, err := l.handshake(oldCert, testkit.Stretch(rejectionWait)); !errors.Is(err, errRejected) {
 			t.Errorf("%s: the old CA's certificate: %v", name, err)
 		}
 	})
