@@ -211,6 +211,8 @@ func TestScalerLockFailover(t *testing.T) {
 	const attempts = 20
 	before := leader.node.CommitIndex()
 	for range attempts {
+		heartbeat(sessionA) // on a busy machine, the attempts outlast a session
+		heartbeat(sessionB)
 		if r := acquire(sessionB); r.GetCode() != wire.Code_CODE_CONFLICT {
 			t.Fatalf("lock of two: %v", r)
 		}
