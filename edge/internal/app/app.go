@@ -406,7 +406,7 @@ func (a *App) Run(ctx context.Context) error {
 			backgroundTasks.Go(func() error { return keys.Run(backgroundCtx) })
 		}
 	}
-	backgroundTasks.Go(func() error { return a.adminServer.Run(backgroundCtx, time.Second) })
+	backgroundTasks.Go(func() error { return a.serveAdmin(backgroundCtx) })
 	backgroundTasks.Go(func() error { a.proxyResolver.Run(backgroundCtx); return nil })
 	a.proxyResolver.AwaitFirstAnswers(ctx)
 	if a.workerServer.Addr() != nil {
@@ -456,6 +456,16 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.log.Info("stopped")
 	return nil
+}
+
+// serveAdmin serves probes and metrics. Aborting such a request at shutdown loses nothing, so it is no failure.
+func (a *App) serveAdmin(ctx context.Context) error {
+	err := a.adminServer.Run(ctx, time.Second)
+	if err != nil && a.isStopping.Load() {
+		a.log.Warn("drain incomplete", "err", err)
+		return nil
+	}
+	return err
 }
 
 // tuneHeap gives the garbage collector its headroom until ctx is done, but only after the function table has

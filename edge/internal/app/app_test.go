@@ -94,6 +94,13 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 	if _, body := get(t, admin+"/metrics"); !strings.Contains(body, "slimfaas_edge_bus_connected 0") {
 		t.Error("the edge's metrics are missing")
 	}
+	// An unfinished scrape must not turn the shutdown into a failure.
+	scrape, err := net.Dial("tcp", a.AdminAddr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer scrape.Close()
+	fmt.Fprint(scrape, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n")
 	cancel()
 	select {
 	case err := <-runResult:

@@ -345,7 +345,7 @@ func (a *App) Run(ctx context.Context) error {
 	if a.tlsFiles != nil {
 		backgroundTasks.start(a.tlsFiles.Run)
 	}
-	backgroundTasks.start(func(ctx context.Context) error { return a.adminServer.Run(ctx, time.Second) })
+	backgroundTasks.start(a.serveAdmin)
 	apiTasks.start(func(ctx context.Context) error { return a.apiServer.Run(ctx, apiDrainTimeout) })
 
 	var failure error
@@ -380,6 +380,16 @@ func (a *App) Run(ctx context.Context) error {
 	a.clusterClient.Close()
 	a.log.Info("stopped")
 	return errors.Join(failure, nodeErr, backgroundErr)
+}
+
+// serveAdmin serves probes and metrics. Aborting such a request at shutdown loses nothing, so it is no failure.
+func (a *App) serveAdmin(ctx context.Context) error {
+	err := a.adminServer.Run(ctx, time.Second)
+	if err != nil && a.draining.Load() {
+		a.log.Warn("draining the admin listener failed", "err", err)
+		return nil
+	}
+	return err
 }
 
 // closeAfterFailedNew releases what a failed call to New has opened.
