@@ -120,10 +120,30 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 			updated[name] = content
 		}
 	}
+	if err := verifyIssuer(updated); err != nil {
+		return fmt.Errorf("certificates not renewed, because the programs would reject them: append ca.crt of the Secret "+
+			"%s to ca.crt of %s, wait until every program has logged \"certificates reloaded\", and renew again: %w",
+			CASecret, TLSSecret, err)
+	}
 	if err := store.ReplaceSecret(ctx, TLSSecret, version, updated); err != nil {
 		return err
 	}
 	log.Info("certificates renewed", "until", now.Add(keys.CertificateValidity))
+	return nil
+}
+
+// verifyIssuer checks that the CA bundle in the data of TLSSecret trusts its certificates, which share one issuer.
+func verifyIssuer(data map[string][]byte) error {
+	certificate, err := parseCertificate(data[roles[0]+".crt"])
+	if err != nil {
+		return err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(data[tlsconf.CAFile])
+	options := x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	if _, err := certificate.Verify(options); err != nil {
+		return fmt.Errorf("verify certificate: %w", err)
+	}
 	return nil
 }
 
@@ -143,15 +163,23 @@ func earliestExpiry(data map[string][]byte) (earliest time.Time, err error) {
 
 // parseExpiry returns the expiry time of a PEM certificate.
 func parseExpiry(pemData []byte) (time.Time, error) {
+	certificate, err := parseCertificate(pemData)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return certificate.NotAfter, nil
+}
+
+func parseCertificate(pemData []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(pemData)
 	if block == nil {
-		return time.Time{}, errors.New("not a PEM certificate")
+		return nil, errors.New("not a PEM certificate")
 	}
 	certificate, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("parse certificate: %w", err)
+		return nil, fmt.Errorf("parse certificate: %w", err)
 	}
-	return certificate.NotAfter, nil
+	return certificate, nil
 }
 
 // roles lists the programs that each get their own certificate.

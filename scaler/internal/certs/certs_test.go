@@ -129,7 +129,17 @@ func TestRenewKeepsCA(t *testing.T) {
 	if err := certs.Init(t.Context(), store, discardLog); err != nil {
 		t.Fatal(err)
 	}
-	bundle := []byte("two authorities")
+	// After the CA has been replaced, the programs trust only the old one until the bundle has both.
+	delete(store.secrets, certs.CASecret)
+	if err := certs.Init(t.Context(), store, discardLog); err != nil {
+		t.Fatal(err)
+	}
+	version := store.version[certs.TLSSecret]
+	err := certs.Renew(t.Context(), store, time.Now(), true, discardLog)
+	if !errors.As(err, &x509.UnknownAuthorityError{}) || store.version[certs.TLSSecret] != version {
+		t.Fatalf("Renew did not refuse a CA that the programs do not trust: %v", err)
+	}
+	bundle := slices.Concat(store.secrets[certs.TLSSecret]["ca.crt"], store.secrets[certs.CASecret]["ca.crt"])
 	store.secrets[certs.TLSSecret]["ca.crt"] = bundle
 	before := maps.Clone(store.secrets[certs.TLSSecret])
 	for _, step := range []struct {
