@@ -117,6 +117,7 @@ services:
       EDGE_OPERATOR_CIDRS: gateway # this machine, through the second port below
       EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # must match ports below
       EDGE_DRAIN: 15s
+      TMPDIR: /dev/shm # with some runtimes, only root can write to a tmpfs at /tmp
       Data__DefaultVisibility: Public # anyone who reaches the first port may read and write /data (docs/guides/data.md)
       GOMEMLIMIT: 400MiB
     ports:
@@ -124,7 +125,7 @@ services:
       # restart.
       - "${EDGE_PORTS:-30021}:5000"
       - "127.0.0.1:${EDGE_OPERATOR_PORTS:-30031}:5001"
-    tmpfs: ["/tmp:size=64m"] # buffers workers' responses for slow callers; counts as memory
+    shm_size: 64m # buffers workers' responses for slow callers; counts as memory
     healthcheck: {test: [CMD, /edge, health], interval: 10s, timeout: 5s, retries: 3}
     volumes: ["secrets-edge:/secrets:ro"]
 

@@ -26,6 +26,24 @@ func testPrivileges(t *testing.T, s *stack) {
 		testOnlyDriverHasSocket(t, s)
 	})
 	t.Run("with a stolen token", func(t *testing.T) { testStolenScalerToken(t, s) })
+	t.Run("the edge can write temporary files", func(t *testing.T) { testEdgeTempDir(t, s) })
+}
+
+func testEdgeTempDir(t *testing.T, s *stack) {
+	id := s.listContainers(t, "edge", "running")[0]
+	dir := "/tmp"
+	for line := range strings.Lines(s.docker(t, "inspect", "-f", "{{range .Config.Env}}{{println .}}{{end}}", id)) {
+		if value, ok := strings.CutPrefix(strings.TrimSpace(line), "TMPDIR="); ok {
+			dir = value
+		}
+	}
+	info, err := os.Stat(fmt.Sprintf("/proc/%d/root%s", s.inspect(t, id).State.Pid, dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info.Mode().Perm() != 0o777 {
+		t.Errorf("%s has the mode %v, want it writable for every user", dir, info.Mode())
+	}
 }
 
 func testOnlyDriverHasSocket(t *testing.T, s *stack) {
