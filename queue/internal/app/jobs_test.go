@@ -101,6 +101,61 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	}
 }
 
+func TestOnlyInternalCallersManageRunsOfRemovedJob(t *testing.T) {
+	c := newCluster(t, 1)
+	address, _ := c.waitForLeader().Addr()
+	clientAs := func(role string) wireconnect.JobServiceClient {
+		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(),
+			connect.WithInterceptors(bearerToken(c.tokens[role])))
+	}
+	apply := func(role string, change *wire.JobChange) bool {
+		t.Helper()
+		resp, err := clientAs(role).Change(t.Context(),
+			connect.NewRequest(&wire.JobChangeRequest{Changes: []*wire.JobChange{change}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.Msg.GetResults()[0].GetCode() == wire.Code_CODE_OK
+	}
+	configure := func(jobs ...*wire.JobConfiguration) bool {
+		catalog := &wire.JobConfigure{Epoch: 1, NamespacesApart: true, Jobs: jobs}
+		return apply("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: catalog}})
+	}
+	id := newID()
+	submit := &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id, Job: "gone", Request: []byte(`{}`)}}
+	if !configure(&wire.JobConfiguration{Name: "gone", Configuration: []byte(`{"Image":"i"}`)}) ||
+		!apply("edge", &wire.JobChange{Change: submit}) || !configure() {
+		t.Fatal("cannot queue a run and remove its job")
+	}
+	for _, test := range []struct {
+		job   string
+		kind  wire.CallerKind
+		scope *wire.JobNeighbor
+		want  bool
+	}{
+		{"gone", wire.CallerKind_CALLER_KIND_OUTSIDE, nil, false},
+		{"gone", wire.CallerKind_CALLER_KIND_KEY, nil, false},
+		{"gone", wire.CallerKind_CALLER_KIND_INTERNAL, &wire.JobNeighbor{Namespaces: []string{"bank"}}, false},
+		{"other", wire.CallerKind_CALLER_KIND_INTERNAL, nil, false},
+		{"gone", wire.CallerKind_CALLER_KIND_INTERNAL, nil, true},
+	} {
+		list, err := clientAs("edge").ListRuns(t.Context(),
+			connect.NewRequest(&wire.ListJobRunsRequest{Job: test.job, CallerKind: test.kind, Neighbor: test.scope}))
+		if err != nil || list.Msg.GetFound() != test.want || (len(list.Msg.GetRuns()) == 1) != test.want {
+			t.Errorf("%v: list = %v, %v", test, list, err)
+		}
+		run, err := clientAs("edge").GetRun(t.Context(),
+			connect.NewRequest(&wire.GetJobRunRequest{Id: id, Job: test.job, CallerKind: test.kind, Neighbor: test.scope}))
+		if err != nil || (run.Msg.GetRun() != nil) != test.want {
+			t.Errorf("%v: get = %v, %v", test, run, err)
+		}
+		cancel := &wire.JobCancel{Id: id, Job: test.job, CallerKind: test.kind, Neighbor: test.scope}
+		if got := apply("edge", &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: cancel}}); got != test.want {
+			t.Errorf("%v: cancelled = %v", test, got)
+		}
+	}
+}
+
 // The requests of the queued runs exceed the size limit of one response. The scaler receives the oldest
 // first, and the rest after it reports those as read.
 func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {

@@ -255,9 +255,7 @@ func (s *Service) canSeeRun(id []byte, name string, caller principal) (found boo
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			run := state.Run(raftcmd.ID(id))
-			// visibleJobName resolves name to its configuration's name, or to "" if the caller may not see
-			// the job.
-			found = run != nil && visibleJobName(state.Config(), name, caller) == run.GetJob()
+			found = run != nil && caller.canSeeRuns(state.Config(), run.GetJob(), name)
 		}
 	})
 	return found
@@ -268,7 +266,7 @@ func (s *Service) canSeeRun(id []byte, name string, caller principal) (found boo
 func (s *Service) FindRun(ctx context.Context, r *wire.GetJobRunRequest) (run *wire.JobRun, err error) {
 	err = s.readJobs(ctx, func(state *jobfsm.State) {
 		stored := state.Run(raftcmd.ID(r.GetId()))
-		if stored != nil && visibleJobName(state.Config(), r.GetJob(), principalOf(r)) == stored.GetJob() {
+		if stored != nil && principalOf(r).canSeeRuns(state.Config(), stored.GetJob(), r.GetJob()) {
 			run = runSummary(stored)
 		}
 	})
@@ -323,6 +321,12 @@ func (s *Service) ListRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wi
 	resp := &wire.ListJobRunsResponse{}
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		name := visibleJobName(state.Config(), r.GetJob(), principalOf(r))
+		// A removed job is found as long as it has runs to cancel.
+		stored := state.Jobs()[r.GetJob()]
+		hasUnfinishedRuns := stored != nil && stored.UnfinishedCount() > 0
+		if name == "" && hasUnfinishedRuns && principalOf(r).canSeeRuns(state.Config(), r.GetJob(), r.GetJob()) {
+			name = r.GetJob()
+		}
 		resp.Found = name != ""
 		j := state.Jobs()[name]
 		if j == nil {

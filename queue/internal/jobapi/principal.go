@@ -72,6 +72,17 @@ func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) s
 	return resolvedName
 }
 
+// canSeeRuns reports whether the caller sees the runs of jobName when it asks for the job requestedName. Runs
+// outlive their job. Its visibility and namespace are then unknown, so only callers that are internal in every
+// namespace see them.
+func (p principal) canSeeRuns(catalog *wire.JobConfigure, jobName, requestedName string) bool {
+	if findJobConfig(catalog, jobName).GetName() == jobName {
+		return visibleJobName(catalog, requestedName, p) == jobName
+	}
+	kind, visible := p.classifyForJob(catalog, nil)
+	return requestedName == jobName && visible && jobPermissionsOf(kind) == job.InternalCaller
+}
+
 // canSeeSchedule reports whether the caller sees schedule when it asks for the job requestedName.
 // resolvedName is the result of visibleJobName. It may be empty, because a schedule outlives its job and
 // internal callers can still delete it. Schedules that come from a job's configuration (Configured) are never
