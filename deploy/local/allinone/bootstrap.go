@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -43,8 +45,9 @@ func bootstrap(environ []string, stderr io.Writer) error {
 		return err
 	}
 	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", dockerHost)
-	if err := prepareDataDir(cfg); err != nil {
-		return err
+	dialer := net.Dialer{Timeout: time.Second}
+	if err := errors.Join(checkSocketAccess(dockerHost, dialer.Dial), prepareDataDir(cfg)); err != nil {
+		return withPermissionAdvice(err, os.Getuid(), cfg.DataDir)
 	}
 	executable, err := os.Executable()
 	if err != nil {
@@ -56,6 +59,37 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", executable, superviseCommand},
 		cfg.childEnviron(environ, dockerHost, port))
 	return fmt.Errorf("executing docker-driver: %w", err)
+}
+
+// checkSocketAccess returns an error if this process may not use the Docker socket. It ignores other failures,
+// because docker-driver waits for an engine that is still starting.
+func checkSocketAccess(dockerHost string, dial func(network, address string) (net.Conn, error)) error {
+	path, isSocket := strings.CutPrefix(dockerHost, "unix://")
+	if !isSocket {
+		return nil
+	}
+	conn, err := dial("unix", path)
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("connecting to the Docker socket: %w", err)
+	}
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return nil
+}
+
+// withPermissionAdvice adds a remedy to err if it is a permission error. uid is the user that the container runs as.
+func withPermissionAdvice(err error, uid int, dataDir string) error {
+	if !errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	advice := "Remove --cap-drop (cap_drop: in Compose), because SlimFaas drops its privileges by itself."
+	if uid != 0 {
+		advice = fmt.Sprintf("The container runs as user %d. Remove --user (user: in Compose), because SlimFaas drops "+
+			"its privileges by itself.\nIf it must not start as root, use --user %d "+
+			"--group-add $(stat -c %%g /var/run/docker.sock), and let that user own %s.", uid, unprivilegedID, dataDir)
+	}
+	return fmt.Errorf("%w\n%s\nOn a host with SELinux, also set --security-opt label=disable", err, advice)
 }
 
 // childEnviron returns the environment for docker-driver and the SlimFaas programs edge, queue and scaler. It
