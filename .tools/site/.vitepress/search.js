@@ -24,11 +24,11 @@ export const search = {
             ["letsencrypt", "let encrypt"], ["pdb", "poddisruptionbudget"], ["ram", "memory"],
             ["throttle", "rate limit"], ["timezone", "time zone"], ["virtualenv", "venv"], ["whitelist", "allowlist"],
           ]);
-          // Reduce "stops", "stopped" and "stopping" to one stem.
+          // Reduce "stops", "stopped" and "stopping" to one stem, and likewise "encrypted" and "encryption".
           return (synonyms.get(word) ?? word).split(" ").map((part) => part
             .replace(/(?<=\w\w)ie[sd]$/, "y")
             .replace(/(?<=\w\w[^s])s$/, "")
-            .replace(/(?<=\w{3})(ing|ed|e)$/, "")
+            .replace(/(?<=\w{3})(ing|ed|e|(?<=[st])ion)$/, "")
             .replace(/(?<=\w\w)([bgmnpt])\1$/, "$1"));
         },
       },
