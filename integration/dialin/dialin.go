@@ -34,7 +34,8 @@ type Config struct {
 	// 1 MiB, the limit of older Python clients.
 	MaxMessage int64
 	// Pause is the delay before reconnecting; real clients wait 5 s. There is no delay after the WebSocket
-	// close codes 1000 (normal closure) and 1001 (going away).
+	// close codes 1000 (normal closure) and 1001 (going away). Until the first registration, which an edge may
+	// defer, the delay is at most 5 s.
 	Pause time.Duration
 	// From is the local address to dial from; nil means any.
 	From net.IP
@@ -119,8 +120,12 @@ func Start(c Config) *Worker {
 				closeCode == websocket.CloseGoingAway {
 				continue
 			}
+			pause := c.Pause
+			if w.History().Registered == 0 {
+				pause = min(pause, 5*time.Second)
+			}
 			select {
-			case <-time.After(c.Pause):
+			case <-time.After(pause):
 			case <-ctx.Done():
 			}
 		}
