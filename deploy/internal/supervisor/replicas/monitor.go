@@ -196,6 +196,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.portSelector.expectedPort()}}, nil
 	}
 	m.foreignSockets = otherSockets
+	m.portSelector.protocolByPort = m.health.protocolByPort
 	choice := m.portSelector.selectSocket(now, ownSockets)
 	if choice.socket.Port == 0 {
 		if socket, ok := m.listeners.findForwarderSocket(m.portSelector.expectedPort(), otherSockets, now); ok {

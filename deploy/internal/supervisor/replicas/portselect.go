@@ -15,6 +15,8 @@ type portSelector struct {
 	portAtLastStart int  // the port that the function chose itself at its last start; 0 if unknown
 	healthPort      int  // a separate port for health checks; 0 if none
 	noHTTPProbe     bool // readiness is not checked over HTTP
+	// protocolByPort is what probes of the default health path have shown so far.
+	protocolByPort map[int]protocolEvidence
 
 	socketsChangedAt time.Time // when lastSockets last changed
 	lastSockets      []ports.Socket
@@ -34,7 +36,7 @@ type portChoice struct {
 // selectSocket chooses among the listening sockets of the process. If the annotation names a port, only that
 // port qualifies. Otherwise it prefers the port in $PORT, and then the port of the last start. Other ports
 // are returned as candidates over successive calls: the first that responds to HTTP wins, or the oldest if
-// none does within tcpFallbackDelay.
+// none does within probingTimeout.
 func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
 	if s.annotationPort != 0 {
 		socket, ok := ports.FindListenerOnPort(s.annotationPort, ownSockets)
@@ -61,12 +63,28 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if len(openPorts) == 0 || now.Sub(s.socketsChangedAt) < socketStabilityDelay {
 		return portChoice{}
 	}
-	probingTimedOut := now.Sub(s.socketsChangedAt) > tcpFallbackDelay
+	probingTimedOut := now.Sub(s.socketsChangedAt) > s.probingTimeout(openPorts)
 	if probingTimedOut {
 		s.candidateIndex = 0
 	}
 	socket, _ := ports.FindListenerOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
 	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
+}
+
+// slowHTTPPortTimeout is how long a silent port may take to respond to HTTP if the oldest port has not done so.
+const slowHTTPPortTimeout = 10 * time.Second
+
+// probingTimeout returns how long openPorts are probed before the oldest is chosen.
+func (s *portSelector) probingTimeout(openPorts []int) time.Duration {
+	isSilent := func(port int) bool {
+		evidence := s.protocolByPort[port]
+		return !evidence.spokeHTTP && !evidence.mayBeNonHTTP()
+	}
+	oldestSpokeHTTP := s.protocolByPort[openPorts[0]].spokeHTTP
+	if len(s.protocolByPort) > 0 && !oldestSpokeHTTP && slices.ContainsFunc(openPorts[1:], isSilent) {
+		return slowHTTPPortTimeout
+	}
+	return tcpFallbackDelay
 }
 
 // expectedPort returns the port on which the process should listen.

@@ -101,7 +101,7 @@ func TestDefaultHealthPathIsRequestedRarely(t *testing.T) {
 // never finds the first one alone.
 //
 // BEHAVIOUR is "http" (respond with 200), "greet" (send a banner, like an SMTP server), "close" (close the
-// connection without a response) or "silent" (keep it open without a response).
+// connection without a response), "silent" (keep it open without a response) or "slow" ("http" after 3 s).
 const testServerScript = `
 import os, socket, sys, threading, time
 def serve(c, port, kind):
@@ -112,6 +112,7 @@ def serve(c, port, kind):
             if kind == 'http': c.sendall(b'HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
             if kind == 'silent': c.recv(1)
 def accept(s, port, kind):
+    if kind == 'slow': time.sleep(3); kind = 'http'
     while True: threading.Thread(target=serve, args=(s.accept()[0], port, kind)).start()
 def listen(s, port, kind):
     s.listen()
@@ -239,11 +240,13 @@ func TestRedisBecomesReady(t *testing.T) {
 
 func TestHTTPPortIsPreferredToOtherProtocol(t *testing.T) {
 	t.Parallel()
-	other, web := reservePort(t), reservePort(t)
-	fixture, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", other), fmt.Sprintf("%d:http", web))
-	fixture.waitFor("ready", exactlyReady("0"))
-	if got := fixture.state.Replicas[0].Port; got != web {
-		t.Errorf("ready on port %d, want %d", got, web)
+	for _, kind := range []string{"http", "slow"} {
+		other, web := reservePort(t), reservePort(t)
+		fixture, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", other), fmt.Sprintf("%d:%s", web, kind))
+		fixture.waitFor("ready", exactlyReady("0"))
+		if got := fixture.state.Replicas[0].Port; got != web {
+			t.Errorf("%s: ready on port %d, want %d", kind, got, web)
+		}
 	}
 }
 
