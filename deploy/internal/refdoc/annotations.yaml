@@ -586,7 +586,7 @@ sections:
         fields:
           - {name: Schedule, type: cron expression, unset: required, description: "Five fields, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`."}
           - {name: TimeZone, type: IANA time zone, default: UTC, description: The time zone of the expression.}
-          - {name: ConcurrencyPolicy, values: [Allow, Forbid, Replace], default: Allow, description: "What happens if the previous run has not ended: both run, the new one does not start, or the previous one is cancelled."}
+          - {name: ConcurrencyPolicy, values: [Allow, Forbid, Replace], default: Allow, description: "What happens if the previous run has not ended: the new one is queued, the new one is postponed for up to `StartingDeadlineSeconds`, or the previous one is cancelled."}
           - {name: StartingDeadlineSeconds, type: duration, unset: no limit, description: How late a run may start before it is skipped.}
       - name: SlimFaas/ActiveDeadlineSeconds
         type: duration

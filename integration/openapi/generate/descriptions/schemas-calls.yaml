@@ -141,8 +141,8 @@ schemas:
       Schedule: A cron expression with five fields, or a shortcut such as `@daily`.
       TimeZone: An IANA time zone, such as `Europe/Paris`. The default is UTC.
       ConcurrencyPolicy: >-
-        What happens if the previous run has not finished: `Allow` (the default) queues another run, `Forbid` does
-        not, and `Replace` cancels the previous run.
+        What happens if the previous run has not finished: `Allow` (the default) queues another run, `Forbid` postpones
+        it, and `Replace` cancels the previous run.
       StartingDeadlineSeconds: How late a run may still start, in seconds. By default there is no limit.
       Since: >-
         When the schedule takes effect, in RFC 3339 format. The default is now. If it is in the past, the latest
