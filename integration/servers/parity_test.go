@@ -30,23 +30,20 @@ func allEndpoints(t *testing.T, s stack, function string) []endpoint {
 // SlimFaas.
 func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 	endpoints := allEndpoints(t, s, function)
-	// The pause exceeds the function's HttpTimeout of 4 s.
-	testCallerPauses(t, endpoints, time.Duration(pickSize(4500, 40_000))*time.Millisecond)
 	t.Run("duplicate chunked encoding", func(t *testing.T) {
-		t.Parallel()
 		checkEndpoints(t, endpoints, func(url string) error {
 			got, err := doRequest(t, http.MethodGet, url+"/twice", nil)
 			return expectOK(got, err, "once, whole\n")
 		})
 	})
 	t.Run("localhost", func(t *testing.T) {
-		t.Parallel()
 		testLocalhostAddresses(t, endpoints)
 	})
 	t.Run("reason phrase and header case", func(t *testing.T) {
-		t.Parallel()
 		testReasonPhraseAndHeaderCase(t, endpoints)
 	})
+	// These transfers keep the server busy, so they come last. The pause exceeds the function's HttpTimeout of 4 s.
+	testCallerPauses(t, endpoints, time.Duration(pickSize(4500, 40_000))*time.Millisecond)
 }
 
 // checkEndpoints runs check against all endpoints concurrently. Only a failure through SlimFaas fails the
@@ -54,15 +51,20 @@ func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 func checkEndpoints(t *testing.T, endpoints []endpoint, check func(url string) error) {
 	t.Helper()
 	results := make([]error, len(endpoints))
+	durations := make([]time.Duration, len(endpoints))
 	var wg sync.WaitGroup
 	for i, ep := range endpoints {
-		wg.Go(func() { results[i] = check(ep.url) })
+		wg.Go(func() {
+			start := time.Now()
+			results[i] = check(ep.url)
+			durations[i] = time.Since(start).Round(time.Millisecond)
+		})
 	}
 	wg.Wait()
 	for i, ep := range endpoints {
 		switch err := results[i]; {
 		case err == nil:
-			t.Logf("figure: %s: works", ep.name)
+			t.Logf("figure: %s: works, in %s", ep.name, durations[i])
 		case ep.name == viaSlimFaas:
 			t.Errorf("%s: %v", ep.name, err)
 		default:

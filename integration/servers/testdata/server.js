@@ -1,7 +1,9 @@
 // Node's own server, with what applications do that is right and seldom.
 const { once } = require("node:events");
 const http = require("node:http");
+const { setImmediate } = require("node:timers/promises");
 
+const chunk = Buffer.alloc(64 << 10); // for /large
 const places = 2; // for /busy
 let working = 0;
 
@@ -30,8 +32,9 @@ http.createServer(async (request, response) => {
       response.writeHead(401, "Token expired", ["X-My-ID", "7"]);
       return response.end(request.rawHeaders.filter((_, i) => i % 2 === 0).join(" "));
     case "/large":
-      for (let i = 0; i < Number(url.searchParams.get("mib")); i++) {
-        if (!response.write(Buffer.alloc(1 << 20))) await once(response, "drain");
+      for (let i = 0; i < 16 * Number(url.searchParams.get("mib")); i++) {
+        if (!response.write(chunk)) await once(response, "drain");
+        await setImmediate(); // otherwise a fast reader keeps the server from accepting connections
       }
       return response.end();
     case "/loud":
@@ -47,7 +50,7 @@ http.createServer(async (request, response) => {
   let length = 0, sum = 0;
   for await (const part of request) {
     length += part.length;
-    for (const byte of part) sum += byte;
+    for (let i = 0; i < part.length; i++) sum += part[i];
   }
   say(200, `${request.method} ${request.url} ${length} ${sum}\n`);
 }).listen(Number(process.argv[2]), "127.0.0.1");
