@@ -45,6 +45,7 @@ func bootstrap(environ []string, stderr io.Writer) error {
 		return err
 	}
 	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", dockerHost)
+	warnOfMissingCapabilities(log)
 	dialer := net.Dialer{Timeout: time.Second}
 	if err := errors.Join(checkSocketAccess(dockerHost, dialer.Dial), prepareDataDir(cfg)); err != nil {
 		return withPermissionAdvice(err, os.Getuid(), cfg.DataDir)

@@ -108,5 +108,5 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}
-	return err
+	return withTempDirAdvice(err, os.Getuid(), os.TempDir())
 }

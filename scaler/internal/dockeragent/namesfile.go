@@ -30,12 +30,20 @@ func (d *Driver) loadNames() error {
 		err = json.Unmarshal(encoded, &d.savedNames)
 	}
 	if err != nil {
-		return fmt.Errorf("reading %s: %w; restore the file, or delete it to assign all short names anew", path, err)
+		return fmt.Errorf("reading %s: %w; %s", path, err, namesFileRemedy(err))
 	}
 	for _, entry := range d.savedNames {
 		d.names[entry.Service] = &entry
 	}
 	return nil
+}
+
+// namesFileRemedy says what to do about err. Permission is denied after the container's user has changed.
+func namesFileRemedy(err error) string {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Sprintf("make user %d the owner of that directory and its files", os.Getuid())
+	}
+	return "restore the file, or delete it to assign all short names anew"
 }
 
 // saveNames writes the names file if its content has changed. After a failure, saveState tries again. The caller

@@ -182,3 +182,11 @@ func TestUpgradeTellsStoppedDuplicateFromSleepingOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadableNamesFileIsNotTakenForDamaged(t *testing.T) {
+	t.Parallel()
+	got := namesFileRemedy(&os.PathError{Op: "open", Err: os.ErrPermission})
+	if !strings.Contains(got, "owner") || strings.Contains(got, "delete") {
+		t.Errorf("got %q, want advice that keeps the names", got)
+	}
+}
