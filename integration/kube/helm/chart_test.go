@@ -248,6 +248,7 @@ func TestMistypedValues(t *testing.T) {
 	for name, invalidValues := range map[string]map[string]any{
 		"jobs":             {"jobs": "false"},
 		"queue.replicas":   parseValues(t, "queue: {replicas: 4}"),
+		"queue.join":       parseValues(t, "queue: {replicas: 1, join: true}"),
 		"watchNamespaces":  parseValues(t, `watchNamespaces: ["*", shop]`),
 		"edge.tls":         parseValues(t, "edge: {tls: {secretName: mine}}"),
 		"edge.apiKeys":     parseValues(t, "edge: {apiKeys: mine}"),

@@ -20,6 +20,10 @@
 {{- if and $running (gt $replicas $running) (not $queue.join) }}
 {{- fail (printf "growing the queue from %d to %d nodes needs queue.join=true, and then `queue add` (docs/operations/kubernetes-maintenance.md)" $running $replicas) }}
 {{- end }}
+{{- /* A node refuses to start with QUEUE_JOIN if it is the only one in QUEUE_MEMBERS. */}}
+{{- if and $queue.join (eq $replicas 1) (not (regexMatch "QUEUE_(MEMBERS|JOIN)" (toJson $queue.env))) }}
+{{- fail "queue.replicas=1 needs queue.join=false. To shrink the queue, first run `queue remove` (docs/operations/kubernetes-maintenance.md)" }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
