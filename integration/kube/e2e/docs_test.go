@@ -476,6 +476,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
 	p.runCommand(t, "kubectl apply -k my-overlay")
 	p.runBlock(t, "/queue add")
+	p.skipCommand(strings.TrimSpace(p.findBlock(t, "/queue add slimfaas-queue-1=")), "TestHelmMaintenanceKeepsCalls")
 	applyOverlay(5)
 	p.waitForOutput(t, queueStatusCommand, "slimfaas-queue-4")
 	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
