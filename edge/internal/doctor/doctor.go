@@ -58,7 +58,7 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 		in.Issues, in.IssuesUnknown = issues, !ok
 		in.StreamNotes = d.Notes()
 	})
-	requests.Go(func() { nodes, in.QueueLeader = d.queryQueueNodes(ctx) })
+	requests.Go(func() { nodes, in.QueueLeader, in.NonVoters = d.queryQueueNodes(ctx) })
 	edgeNames, scalerNames, err := d.listSessions(ctx)
 	in.SessionsUnknown = err != nil
 	edgeNames = slices.DeleteFunc(edgeNames, func(name string) bool { return name == own.GetName() })
@@ -119,7 +119,7 @@ func (d *Doctor) listSessions(ctx context.Context) (edges, scalers []string, err
 	return edges, scalers, err
 }
 
-func (d *Doctor) queryQueueNodes(ctx context.Context) (nodes []health.Process, leader string) {
+func (d *Doctor) queryQueueNodes(ctx context.Context) (nodes []health.Process, leader string, nonVoters []string) {
 	sentAt := time.Now()
 	var members []string
 	d.Queue.DescribeNodes(ctx, func(response *wire.ClusterResponse) {
@@ -128,9 +128,12 @@ func (d *Doctor) queryQueueNodes(ctx context.Context) (nodes []health.Process, l
 		nodes, leader = append(nodes, node), cmp.Or(leader, response.GetLeader())
 		for _, member := range response.GetMembers() {
 			members = append(members, member.GetName())
+			if node.Name == response.GetLeader() && !member.GetVoter() { // a follower's list may be out of date
+				nonVoters = append(nonVoters, member.GetName())
+			}
 		}
 	})
-	return addMissing(nodes, health.QueueNode, members), leader
+	return addMissing(nodes, health.QueueNode, members), leader, nonVoters
 }
 
 // statusReply is a reply on the bus that may carry a status.

@@ -29,6 +29,7 @@ const (
 	AmbiguousDNSName    Kind = "ambiguous-dns-name"
 	SharedDNSName       Kind = "shared-dns-name"
 	KeepsWaking         Kind = "wake-loop"
+	NonVoter            Kind = "non-voter"
 )
 
 // Program is one of the programs of SlimFaas, as named in messages.
@@ -66,6 +67,8 @@ type Installation struct {
 	SessionsUnknown bool
 
 	QueueLeader, LeadingScaler string
+	// NonVoters are the members of the queue that have not been promoted to voters.
+	NonVoters []string
 	// The numbers of functions by state.
 	Ready, Starting, Asleep, Paused int
 	// Ports are the edge ports of all functions.
@@ -195,6 +198,13 @@ func checkQueue(in *Installation, _ time.Time) Check {
 	// The edge's own view may be more recent than that of Find, or show a fault between it and a node.
 	if (responding < total || in.QueueLeader == "") && !in.hasIssue(NodeDown) && !in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The edge could not reach every queue node, or an election is in progress."}
+	}
+	for _, name := range in.NonVoters {
+		check.Notes = append(check.Notes, Issue{
+			Kind: NonVoter, Severity: Note, Text: fmt.Sprintf("Queue node %s is a non-voter.", name),
+			Reason: "It does not count towards the majority, so it does not help the queue survive a failure.",
+			Remedy: "If `queue add` or `queue replace` was interrupted, run the same command again.",
+		})
 	}
 	return check
 }

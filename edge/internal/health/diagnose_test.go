@@ -138,6 +138,16 @@ func TestDiagnose(t *testing.T) {
 	}
 }
 
+func TestNonVoterIsNotedWithoutFailingTheCheck(t *testing.T) {
+	t.Parallel()
+	in := healthyInstallation()
+	in.NonVoters = []string{"queue-2"}
+	got := checkQueue(in, now)
+	if len(got.Issues) != 0 || len(got.Notes) != 1 || !strings.Contains(got.Notes[0].Text, "queue-2") {
+		t.Errorf("got %+v, want only a note about queue-2", got)
+	}
+}
+
 func TestDiagnoseReportsEveryKindOfFindOnce(t *testing.T) {
 	t.Parallel()
 	in := healthyInstallation()
