@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // selfCallingApp holds a request for /outer until its WebSocket is closed, which shows that its drain has begun. It
@@ -30,14 +28,9 @@ func TestSupervisorClosesConnectionsAndAdmitsNestedCalls(t *testing.T) {
 	m := Machine{Command: localCommands(t), Flags: []string{"--watch"}}
 	m.Up(t, writeApp(t, "other", map[string]string{"index.html": "keeps the stack running"}))
 	for name, stop := range map[string]func(up *Up, dir string){
-		"saved": func(up *Up, dir string) {
-			for range 3 { // the watcher starts in the background, so it can miss the first save
-				if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(selfCallingApp+"// saved\n"), 0o600); err != nil {
-					t.Fatal(err)
-				}
-				if waitUntil(5*time.Second, func() bool { return strings.Contains(up.Output(), "app.js has changed") }) {
-					return
-				}
+		"saved": func(_ *Up, dir string) {
+			if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(selfCallingApp+"// saved\n"), 0o600); err != nil {
+				t.Fatal(err)
 			}
 		},
 		"removed": func(up *Up, _ string) { stopUpInSharedStack(t, up, syscall.SIGINT) },

@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +34,6 @@ func TestWatch(t *testing.T) {
 		"package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": fileWritingApp,
 	})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
-	up.awaitOutput("writer is awake") // until `up` knows the process, it takes its writes for saves
 	up.Get("/", "version 1")
 	_, initialBody, err := get(t.Context(), up.URL+"/")
 	if err != nil {
@@ -60,7 +61,7 @@ func TestWatch(t *testing.T) {
 }
 
 // versionedApp responds with its version, its TOKEN and the content of config.json. It logs constantly and
-// serves an event stream.
+// serves an event stream. It writes no file, because that could not be told from a save at the same moment.
 const versionedApp = `const fs = require('node:fs'), who = process.argv[2]
 const state = ['version 1', process.env.TOKEN, fs.readFileSync('config.json')].join(' ')
 setInterval(() => console.log('polling'), 20)
@@ -68,25 +69,24 @@ if (who === 'web') require('node:http').createServer((req, res) => {
   if (req.url === '/events') res.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(': open\n\n')
   else res.end(state)
 }).listen(process.env.PORT)
-fs.appendFileSync('events.log', who + ' ' + state + '\n')
+console.log(who, state)
 `
 
 func TestWatchRestartsForEverySave(t *testing.T) {
 	requirePrograms(t, "node")
 	up := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
 		"app.js": versionedApp, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
-		"assets.sh": "echo assets $TOKEN >>events.log; cat",
+		"assets.sh": "echo assets with $TOKEN; cat",
 		"Procfile":  "web: node app.js web\nworker: node app.js worker\ncss: sh assets.sh --watch\n",
 	}))
 	expectState := func(state string) {
 		t.Helper()
-		up.awaitEvent("web "+state, 1)
-		up.awaitEvent("worker "+state, 1)
+		up.awaitOutput("web " + regexp.QuoteMeta(state))
+		up.awaitOutput("worker " + regexp.QuoteMeta(state))
 		up.Get("/", state)
 	}
 	expectState("version 1 old {}")
-	up.awaitEvent("assets old", 1)
-	up.awaitOutput("shop is awake") // until `up` knows that, it ignores a save
+	up.awaitOutput("assets with old")
 
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, up.URL+"/events", nil)
 	stream, err := Client.Do(request)
@@ -103,13 +103,9 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 
 	writeFile(t, up.dir, ".env", "TOKEN=new")
 	expectState("version 2 new {}")
-	up.awaitEvent("assets new", 1)
+	up.awaitOutput("assets with new")
 
 	writeFile(t, up.dir, "config.json", "[]")
-	// If a process has exited since the watcher's last sample, it counts as the writer of such a file.
-	if !waitUntil(3*time.Second, func() bool { return strings.Contains(up.Output(), "config.json has changed") }) {
-		writeFile(t, up.dir, "config.json", "[]")
-	}
 	expectState("version 2 new []")
 
 	writeFile(t, up.dir, "app.js", "a typo(")
@@ -119,7 +115,7 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	writeFile(t, up.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))
 	expectState("version 3 new []")
 
-	if events := readEventLog(up.dir); strings.Count(events, "assets") != 2 {
+	if events := up.Output(); strings.Count(events, "assets with") != 2 {
 		t.Errorf("a process that watches by itself was restarted for more than its env file:\n%s", events)
 	}
 }
@@ -153,7 +149,6 @@ func TestWatchClosesWebSockets(t *testing.T) {
 	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
 	up.Get("/", "version 1")
-	up.awaitOutput("chat is awake") // until `up` knows that, it ignores a save
 	openWebSocket(t, up)
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(webSocketApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -189,7 +184,6 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	}
 	web := call("web")
 	db := call("db")
-	up.awaitOutput("web is awake") // until `up` knows that, it ignores a save
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(signalApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -199,4 +193,17 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	if call("db") != db || strings.Contains(up.Output(), "restarting db") {
 		t.Errorf("db was restarted:\n%s", up.Output())
 	}
+}
+
+func TestWatchSeesSaveAtStart(t *testing.T) {
+	files := map[string]string{"z/config.json": "{}", "Procfile": "web: exec sleep 600\n"}
+	dir := writeApp(t, "early", files)
+	for i := range 1000 { // the watcher reaches z last
+		if err := os.Mkdir(filepath.Join(dir, strconv.Itoa(i)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	writeFile(t, dir, "z/config.json", "[]")
+	up.awaitOutput("restarting early: z/config.json has changed")
 }

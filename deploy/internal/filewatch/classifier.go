@@ -25,6 +25,7 @@ type writerEvidence struct {
 	canDetectWrites    bool // if false, a false appWroteJustBefore means unknown
 	openForWriting     bool // a process of the application has the file open for writing
 	appWroteJustBefore bool // the application wrote something just before the change
+	processExited      bool // a process of the application exited just before the change
 }
 
 // classifier decides whether a file was changed by the user, which should restart the application that runs
@@ -120,6 +121,8 @@ func (c *classifier) classifyAndRecordChange(name string, now time.Time) bool {
 func evidencePointsToApp(name string, e writerEvidence, writtenAtEveryStart bool) bool {
 	switch {
 	case e.openForWriting:
+		return true
+	case e.processExited && writtenAtEveryStart: // no counter shows a file that is only renamed at every exit
 		return true
 	case sourceFilePattern.MatchString(name):
 		// A recent write by the application is not enough evidence for a source file: the user may have saved

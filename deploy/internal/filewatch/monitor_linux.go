@@ -46,17 +46,21 @@ type writeMonitor struct {
 	// fsCountsDirtyPages is true if the watched file system charges dirtied pages to the writing process.
 	fsCountsDirtyPages bool
 
+	supervisor  int // pid of the parent of the listed processes, or 0 until it is known
 	pids        []int
 	openFiles   map[string]bool // files that the processes have open for writing
 	listedAt    time.Time       // when pids and openFiles were read
 	appLogFiles map[string]bool // log files that have changed; an application may reopen its log for each line
 	samples     []sample        // the newest last
+	// startingSince is the time of the first sample or of the last exit, after which new processes are expected.
+	startingSince time.Time
 }
 
 // sample holds the application's counters at one moment.
 type sample struct {
 	takenAt        time.Time
 	counters       map[int]ioCounters // by pid
+	reaped         *ioCounters        // sum for the supervisor's children that have exited; nil if unknown
 	fileSizes      map[string]int64   // sizes of the files that the application has open or logs to
 	outputLogSizes map[string]int64   // sizes of the files to which the supervisor copies its stdout and stderr
 }
@@ -94,9 +98,17 @@ func (w *writeMonitor) trackAppLogFile(path string) {
 
 // recordWriteCounters takes a sample and appends it to the history.
 func (w *writeMonitor) recordWriteCounters(now time.Time) {
-	w.refreshProcesses(now, maxProcessListAgeOnSample)
-	w.samples = append(w.samples[max(0, len(w.samples)-maxSamples):],
-		w.takeSampleAfterOutputFlush(w.sampleBefore(now), ""))
+	maxAge := maxProcessListAgeOnSample
+	if now.Sub(w.startingSince) < restartWindow { // until a new process is sampled, its writes count against every save
+		maxAge = maxProcessListAgeOnChange
+	}
+	w.refreshProcesses(now, maxAge)
+	before := w.sampleBefore(now)
+	current := w.takeSampleAfterOutputFlush(before, "")
+	if len(w.samples) == 0 || activityBetween(before, current, "").processExited {
+		w.startingSince = now
+	}
+	w.samples = append(w.samples[max(0, len(w.samples)-maxSamples):], current)
 }
 
 // refreshProcesses reads the processes and their open files, unless that was done within maxAge.
@@ -105,6 +117,9 @@ func (w *writeMonitor) refreshProcesses(now time.Time, maxAge time.Duration) {
 		return
 	}
 	pids := slices.Clone(w.listPIDs())
+	if w.supervisor == 0 && len(pids) > 0 {
+		w.supervisor = parentOf(pids[0])
+	}
 	if len(w.samples) > 0 { // a stopping replica is no longer listed, but may still write
 		pids = slices.AppendSeq(pids, maps.Keys(w.samples[len(w.samples)-1].counters))
 	}
@@ -128,6 +143,14 @@ func (w *writeMonitor) takeSample() sample {
 		if maps.Equal(countersBefore, s.counters) {
 			break
 		}
+	}
+	// Only root can read the counters of a process that has exited but is not reaped yet.
+	isUnreadable := func(pid int) bool {
+		_, wasRead := s.counters[pid]
+		return !wasRead && parentOf(pid) != 0
+	}
+	if !slices.ContainsFunc(w.pids, isUnreadable) {
+		s.reaped = readReapedCounters(w.supervisor)
 	}
 	s.takenAt = time.Now()
 	return s
@@ -193,7 +216,8 @@ func (w *writeMonitor) evidenceFor(path string, now time.Time, pagesMayAlreadyBe
 	mustDirtyPages := w.fsCountsDirtyPages && !pagesMayAlreadyBeDirty
 	return writerEvidence{
 		canDetectWrites:    true,
-		appWroteJustBefore: a.processExited || a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages),
+		appWroteJustBefore: a.writesUnknown || (a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages)),
+		processExited:      a.processExited,
 	}
 }
 
@@ -211,7 +235,8 @@ func (w *writeMonitor) sampleBefore(changedAt time.Time) sample {
 // activity is what the application did between two samples. "Other files" are those in sample.fileSizes,
 // except the changed file whose writer is sought.
 type activity struct {
-	processExited bool  // a process exited, and its last writes can no longer be read
+	processExited bool  // a process exited
+	writesUnknown bool  // the counters may not show its last writes
 	bytesWritten  int64 // written to any descriptor, minus the growth of the application's other files
 	bytesDirtied  int64 // page cache dirtied, minus the pages added to the application's other files
 	bytesPrinted  int64 // stdout and stderr, which are included in bytesWritten
@@ -223,14 +248,24 @@ func (a activity) mayHaveWritten() bool { return a.processExited || a.bytesWritt
 // in the second sample wrote all of its bytes in between.
 func activityBetween(before, after sample, path string) activity {
 	var a activity
-	for pid := range before.counters {
+	for pid, last := range before.counters {
 		if _, running := after.counters[pid]; !running {
 			a.processExited = true
+			// Its parent, in the application or the supervisor, has inherited its counters.
+			a.bytesWritten -= int64(last.bytesWritten)
+			a.bytesDirtied -= int64(last.bytesDirtied)
 		}
 	}
 	for pid, current := range after.counters {
 		a.bytesWritten += int64(current.bytesWritten - before.counters[pid].bytesWritten)
 		a.bytesDirtied += int64(current.bytesDirtied - before.counters[pid].bytesDirtied)
+	}
+	a.writesUnknown = a.processExited
+	if a.processExited && before.reaped != nil && after.reaped != nil {
+		a.bytesWritten += int64(after.reaped.bytesWritten - before.reaped.bytesWritten)
+		a.bytesDirtied += int64(after.reaped.bytesDirtied - before.reaped.bytesDirtied)
+		_, wasOpen := before.fileSizes[path]
+		a.writesUnknown = wasOpen || a.bytesWritten < 0 || a.bytesDirtied < 0 // negative if nobody inherited them
 	}
 	pageSize := int64(os.Getpagesize())
 	roundUp := func(size int64) int64 { return (size + pageSize - 1) / pageSize * pageSize }

@@ -3,6 +3,7 @@ package filewatch
 import (
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -79,5 +80,43 @@ func TestGrowthOfOtherFilesIsSubtractedFromWrites(t *testing.T) {
 	if got, want := activityBetween(before, after,
 		"app.log"), (activity{bytesWritten: 130, bytesDirtied: page, bytesPrinted: 30}); got != want {
 		t.Errorf("a file's growth must not explain its own change: got %+v, want %+v", got, want)
+	}
+}
+
+func TestExitedProcessIsWriterOnlyIfItWrote(t *testing.T) {
+	for lastCommand, wantByApp := range map[string]bool{"exit": false, "echo 1 >data.json": true} {
+		p := newProject(t, nil)
+		app := exec.CommandContext(t.Context(), "sh", "-c", "echo 1 >earlier.json; exec >&-; read line; "+lastCommand)
+		app.Dir = p.dir
+		stdin, _ := app.StdinPipe()
+		stdout, _ := app.StdoutPipe()
+		if err := app.Start(); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = stdout.Read(make([]byte, 1)) // closed once earlier.json is written
+		c := newClassifier(Options{Dir: p.dir, ListPIDs: func() []int { return []int{app.Process.Pid} }})
+		c.sampleWrites()
+		_ = stdin.Close()
+		_ = app.Wait()
+		if !wantByApp {
+			p.write("data.json", "saved")
+		}
+		if got := c.classifyAndRecordChange("data.json", time.Now()); got != wantByApp {
+			t.Errorf("after %q: attributed to the application = %t", lastCommand, got)
+		}
+	}
+}
+
+// All writes of a process that is missing from the last sample count against a save.
+func TestReplacementProcessIsSampledPromptly(t *testing.T) {
+	var pids []int
+	w := newWriteMonitor(Options{ListPIDs: func() []int { return pids }})
+	w.samples = []sample{{counters: map[int]ioCounters{math.MaxInt32: {}}}}
+	now := time.Now()
+	w.recordWriteCounters(now)
+	pids = []int{os.Getpid()}
+	w.recordWriteCounters(now.Add(sampleInterval))
+	if len(w.samples[2].counters) == 0 {
+		t.Error("the replacement is missing from the next sample")
 	}
 }

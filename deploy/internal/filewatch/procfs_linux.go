@@ -60,6 +60,38 @@ func readIOCounters(pids []int) map[int]ioCounters {
 	return out
 }
 
+// parentOf returns the pid of a process's parent, or 0 if it is unknown.
+func parentOf(pid int) int {
+	proc, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0
+	}
+	stat, _ := proc.Stat() // zero if the process has exited
+	return stat.PPID
+}
+
+// readReapedCounters returns the final counters of all children that a process has reaped, or nil if they are
+// unknown. The kernel adds them to the counters of the process, but not to those of its threads.
+func readReapedCounters(pid int) *ioCounters {
+	for range maxResamples {
+		total, found := readIOCounters([]int{pid})[pid]
+		threads, err := procfs.AllThreads(pid)
+		if !found || err != nil {
+			return nil
+		}
+		reaped := total
+		for _, thread := range threads {
+			own, _ := thread.IO() // zero if the thread has exited
+			reaped.bytesWritten -= own.WChar
+			reaped.bytesDirtied -= own.WriteBytes
+		}
+		if readIOCounters([]int{pid})[pid] == total {
+			return &reaped
+		}
+	}
+	return nil
+}
+
 // filesOpenForWriting returns the set of paths that the processes have open for writing. It reads
 // /proc/PID/fd itself: procfs does not expose the mode of the links, and reading fdinfo for every descriptor
 // instead would be too slow for a check that runs on each file event.

@@ -41,6 +41,11 @@ type Options struct {
 	// ListOutputLogs returns the log files that receive the application's stdout and stderr. Their growth
 	// tells the watcher how much of the application's writing was only printing. It may be nil.
 	ListOutputLogs func() []string
+	// Since, if set, makes Watch also report the source files and ExtraFiles that were modified between then and
+	// its own start. Other files are left out, because the application may have written them.
+	Since time.Time
+	// OnReady, if not nil, is called once all directories are watched.
+	OnReady func()
 }
 
 // Watch calls onChange for file changes until ctx is done, except for those that the application made itself.
@@ -62,10 +67,15 @@ func Watch(ctx context.Context, o Options, onChange func(paths []string)) error 
 	defer func() { _ = notifier.Close() }()
 	w := &watcher{
 		dir: o.Dir, extraFiles: resolveLinks(o.ExtraFiles), notifier: notifier, classifier: newClassifier(o),
-		pendingChanges: map[string]bool{},
+		pendingChanges: map[string]bool{}, since: o.Since,
 	}
+	w.classifier.sampleWrites() // or else all earlier writes of the application would count against the first save
 	if err := w.rebuildWatches(); err != nil {
 		return err
+	}
+	w.since = time.Time{}
+	if o.OnReady != nil {
+		o.OnReady()
 	}
 	return w.run(ctx, onChange)
 }
@@ -97,11 +107,11 @@ type watcher struct {
 	pendingChanges map[string]bool // unreported changes; the value is whether the file existed before
 	firstChangeAt  time.Time       // time of the first pending change
 	lastChangeAt   time.Time       // time of the last pending change
+	since          time.Time       // Options.Since during the first scan, and zero afterwards
 }
 
 func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
-	debounce, sampler := time.NewTimer(0), time.NewTicker(sampleInterval)
-	<-debounce.C
+	debounce, sampler := time.NewTimer(debounceDelay), time.NewTicker(sampleInterval)
 	defer debounce.Stop()
 	defer sampler.Stop()
 	for {
@@ -235,8 +245,17 @@ func (w *watcher) rebuildWatches() error {
 	w.rules, w.watchedDirs = newIgnoreRules(w.dir), map[string]bool{}
 	for path := range w.extraFiles {
 		_ = w.notifier.Add(filepath.Dir(path)) // it may be missing or unreadable
+		name, _ := filepath.Rel(w.dir, path)   // both are absolute
+		if info, err := os.Stat(path); err == nil && w.wasMissed(info) {
+			w.handleFileChange(name, false)
+		}
 	}
 	return w.watchTree(".", nil)
+}
+
+// wasMissed reports whether the first scan has found a file that was modified after Options.Since.
+func (w *watcher) wasMissed(info os.FileInfo) bool {
+	return !w.since.IsZero() && info.ModTime().After(w.since) && info.ModTime().Before(time.Now())
 }
 
 // watchTree watches a directory and its subdirectories. If onFile is not nil, it is called for each existing
@@ -274,6 +293,9 @@ func (w *watcher) watchTree(name string, onFile func(file string)) error {
 				if info, err := e.Info(); err == nil {
 					// A checksum of the file's end lets the classifier recognize a later append.
 					w.classifier.rememberFingerprint(entryPath, info)
+					if w.wasMissed(info) && sourceFilePattern.MatchString(e.Name()) {
+						w.handleFileChange(entryPath, false)
+					}
 				}
 			}
 		}

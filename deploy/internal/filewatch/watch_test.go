@@ -22,8 +22,9 @@ type project struct {
 	dir     string
 	reports chan string // the first path of each report
 
-	extraFiles []string // absolute paths to watch even if they are ignored or outside dir
-	outputLog  string   // the file that receives the application's stdout and stderr, if any
+	extraFiles []string  // absolute paths to watch even if they are ignored or outside dir
+	outputLog  string    // the file that receives the application's stdout and stderr, if any
+	since      time.Time // Options.Since
 }
 
 func newProject(t *testing.T, files map[string]string) *project {
@@ -41,7 +42,9 @@ func (p *project) startWatch(listPIDs func() []int) {
 	p.t.Helper()
 	ctx, stop := context.WithCancel(p.t.Context())
 	done := make(chan error, 1)
+	ready := make(chan struct{})
 	o := Options{
+		Since: p.since, OnReady: func() { close(ready) },
 		Dir: p.dir, ExtraFiles: p.extraFiles, ListPIDs: listPIDs,
 		ListOutputLogs: func() []string { return []string{p.outputLog} },
 	}
@@ -52,14 +55,10 @@ func (p *project) startWatch(listPIDs func() []int) {
 			p.t.Errorf("watching ended with %v", err)
 		}
 	})
-	for { // the first report proves that the watch is active
-		p.write("begin.py", time.Now().String())
-		select {
-		case <-p.reports:
-			p.drainReports()
-			return
-		case <-time.After(2 * debounceDelay):
-		}
+	select {
+	case <-ready:
+	case <-time.After(6 * reportTimeout):
+		p.t.Fatal("the watch did not start")
 	}
 }
 
@@ -183,6 +182,17 @@ func TestWatchReportsUserEdits(t *testing.T) {
 		p.write("upload.part1", "1")
 		_ = os.Remove(filepath.Join(p.dir, "upload.part1"))
 	}, "")
+}
+
+func TestWatchReportsSavesBeforeItsStart(t *testing.T) {
+	t.Parallel()
+	for _, saved := range []string{"saved.py", "saved.env"} {
+		p := newProject(t, map[string]string{"data.json": "1", "future.py": "1", "old.py": "1", saved: "1"})
+		p.runShell("touch -t 200001010000 old.py; touch -t 209901010000 future.py")
+		p.since = time.Now().Add(-time.Hour)
+		p.extraFiles = []string{filepath.Join(p.dir, "saved.env")}
+		p.expectReport("saved early", func() { p.startWatch(noProcesses) }, saved)
+	}
 }
 
 func TestEnvFilesAreAlwaysWatched(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -17,12 +18,17 @@ import (
 
 const restartAdvice = "run `slimfaas down`, then run `slimfaas up` again"
 
-// followAndReload shows the project's output and serves reloads, until ctx is done.
-func (s *session) followAndReload(ctx context.Context) {
+// followAndReload shows the project's summary and output and serves reloads, until ctx is done. unwatchedSince is
+// when the project was started.
+func (s *session) followAndReload(ctx context.Context, unwatchedSince time.Time) {
 	trackers := map[string]*statusTracker{}
 	for ctx.Err() == nil {
 		followCtx, cancel := context.WithCancel(ctx)
 		var following sync.WaitGroup
+		if s.watchFiles {
+			s.startWatchers(followCtx, &following, unwatchedSince)
+		}
+		s.printSummary()
 		following.Go(func() { s.reportManifestEdits(followCtx) })
 		following.Go(func() { s.streamOutput(followCtx, trackers) })
 		var response chan<- wire.LocalJoined
@@ -30,6 +36,7 @@ func (s *session) followAndReload(ctx context.Context) {
 		case <-ctx.Done():
 		case response = <-s.reloadRequests:
 		}
+		unwatchedSince = time.Now()
 		cancel()
 		following.Wait() // they read what a reload replaces
 		if response != nil {

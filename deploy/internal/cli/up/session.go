@@ -119,14 +119,14 @@ func (s *session) join(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
+	startedAt := time.Now()
 	return s.client.Join(ctx, request, func(reply wire.LocalJoined) {
 		switch reply.Type {
 		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply
 		case wire.LocalJoinEventReady:
 			s.joinResult.PortURLs, s.joinResult.Notes = reply.PortURLs, append(s.joinResult.Notes, reply.Notes...)
-			s.printSummary()
-			wg.Go(func() { s.followAndReload(ctx) })
+			wg.Go(func() { s.followAndReload(ctx, startedAt) })
 		}
 	})
 }
@@ -219,28 +219,17 @@ func hostURL(url, host string) string {
 // streamOutput prints the applications' output, and when they sleep, wake and fail, until ctx is done. trackers
 // outlive it, so that a reload repeats no message.
 func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusTracker) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
 	s.showNotices()
 	// The values of joinResult.Processes are the assigned names.
-	isOwnProcess := map[string]bool{}
 	for _, name := range s.joinResult.Processes {
-		isOwnProcess[processPrefix+name] = true
 		s.logFollower.follow(processPrefix+name, func(line string) { s.printer.printOutput(name, line) })
 	}
-	// A tracker turns the state changes of one function into messages. reportedStates shares the latest state
-	// of each function and process with the file watchers.
-	reportedStates := newProcessTable()
+	// A tracker turns the state changes of one function into messages.
 	previous := maps.Clone(trackers)
 	clear(trackers)
 	for _, f := range s.app.manifest.Functions {
 		name := s.assignedName(f.Name)
 		trackers[name] = cmp.Or(previous[name], &statusTracker{})
-	}
-	if s.watchFiles {
-		for dir, targets := range s.watchTargets() {
-			wg.Go(func() { s.restartOnChange(ctx, dir, targets, reportedStates) })
-		}
 	}
 	for ctx.Err() == nil { // the supervisor disconnects a watcher that falls behind, so reconnect
 		// The callback returns true to keep receiving events.
@@ -252,14 +241,10 @@ func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusT
 					s.printer.printf("%s %s", name, message)
 				}
 			}
-			// A Workload is the state of a function, and a Component that of another supervised process.
-			if e.Component != nil && isOwnProcess[e.Component.Name] {
-				reportedStates.updateProcess(e.Component)
-			}
+			// A Workload is the state of a function.
 			if e.Workload == nil || trackers[e.Workload.Name] == nil {
 				return true
 			}
-			reportedStates.updateFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
 				s.logFollower.follow(r.Name, func(line string) { s.printer.printOutput(e.Workload.Name, line) })
 			}

@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -61,10 +63,55 @@ func (s *session) watchTargets() map[string][]watchTarget {
 	return byDir
 }
 
-// restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
-func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, processStates *processTable) {
-	// The PIDs and logs let the watcher ignore files that the application writes itself.
-	o := filewatch.Options{Dir: dir, ListPIDs: processStates.pids, ListOutputLogs: s.logFollower.paths}
+// startWatchers runs a watcher for each directory in wg, and returns once each is active or has failed.
+func (s *session) startWatchers(ctx context.Context, wg *sync.WaitGroup, since time.Time) {
+	for dir, targets := range s.watchTargets() {
+		starting, markStarted := context.WithCancel(ctx)
+		o := filewatch.Options{
+			Dir: dir, Since: since, OnReady: markStarted,
+			// The PIDs and logs let the watcher ignore files that the application writes itself.
+			ListPIDs: func() []int { return s.listPIDs(ctx) }, ListOutputLogs: s.logFollower.paths,
+		}
+		wg.Go(func() {
+			defer markStarted()
+			s.restartOnChange(ctx, o, targets)
+		})
+		<-starting.Done()
+	}
+}
+
+// listPIDs returns the pids of the project's replicas and processes. It asks the supervisor, whose events may arrive
+// later than those of the files.
+func (s *session) listPIDs(ctx context.Context) (pids []int) {
+	status, _ := s.client.Status(ctx) // without a supervisor, the session is about to end
+	for _, w := range status.Workloads {
+		isSameFunction := func(f manifest.Function) bool { return s.assignedName(f.Name) == w.Name }
+		if slices.ContainsFunc(s.app.manifest.Functions, isSameFunction) {
+			for _, r := range w.Replicas {
+				pids = append(pids, r.PID)
+			}
+		}
+	}
+	for _, c := range status.Components {
+		for _, name := range s.joinResult.Processes {
+			if c.Name == processPrefix+name {
+				pids = append(pids, c.PID)
+			}
+		}
+	}
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 })
+}
+
+// isAsleep reports whether t is a function that is scaled to zero. One that waits to restart after a crash is not.
+func (s *session) isAsleep(ctx context.Context, t watchTarget) bool {
+	status, _ := s.client.Status(ctx) // the restart will report the error
+	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
+		return w.Name == t.restartRequest.Function && w.Wanted == 0
+	})
+}
+
+// restartOnChange restarts the targets when the user changes a file in o.Dir, until ctx ends.
+func (s *session) restartOnChange(ctx context.Context, o filewatch.Options, targets []watchTarget) {
 	for _, t := range targets {
 		if t.envFile != "" {
 			o.ExtraFiles = append(o.ExtraFiles, t.envFile)
@@ -72,8 +119,8 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	}
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
-			path, affected := s.findRelevantChange(t, dir, paths)
-			if !affected || !processStates.shouldBeRunning(t.restartRequest) {
+			path, affected := s.findRelevantChange(t, o.Dir, paths)
+			if !affected || s.isAsleep(ctx, t) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
 			s.printer.printf("restarting %s: %s has changed", t.name, path)
@@ -83,7 +130,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		s.printer.printf("--watch has stopped for %s: %v", dir, err)
+		s.printer.printf("--watch has stopped for %s: %v", o.Dir, err)
 	}
 }
 
