@@ -54,6 +54,9 @@ func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 		if function.IsFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(dependent.Image) {
 			continue
 		}
+		if isOneOffService(mappingValue(servicesNode, name)) {
+			continue
+		}
 		for _, dependencyName := range slices.Sorted(maps.Keys(decodeStringMap(&dependent.DependsOn))) {
 			dependency := services[dependencyName]
 			dependencyLabels := decodeStringMap(&dependency.Labels)
@@ -64,6 +67,20 @@ func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
 			}
 		}
 	}
+}
+
+// isOneOffService reports whether a service is meant for `docker compose run`, whose containers keep their
+// dependencies awake: a plain `docker compose up` does not start it, and it has no restart policy of a daemon.
+func isOneOffService(service *yaml.Node) bool {
+	hasValue := func(n *yaml.Node, key string, values ...string) bool {
+		value := mappingValue(n, key)
+		return value != nil && slices.Contains(values, value.Value)
+	}
+	if hasValue(service, "scale", "0") || hasValue(mappingValue(service, "deploy"), "replicas", "0") {
+		return true
+	}
+	profiles := mappingValue(service, "profiles")
+	return profiles != nil && len(profiles.Content) > 0 && !hasValue(service, "restart", "always", "unless-stopped")
 }
 
 // decodeStringMap decodes a YAML mapping, or a list of name or name=value entries; Compose allows both forms.

@@ -59,8 +59,13 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 			"4: redis: warning: service worker depends on it"},
 		"depends_on mapping": {composeWithRedis + "  worker: {depends_on: {redis: {condition: service_healthy}}}",
 			"service worker depends on it"},
-		"dependent function": {composeWithRedis + "  web: {<<: *fn, depends_on: [redis]}", ""},
-		"dependent job":      {composeWithRedis + "  report: {labels: {SlimFaas/Job: true}, depends_on: [redis]}", ""},
+		"dependent function":  {composeWithRedis + "  web: {<<: *fn, depends_on: [redis]}", ""},
+		"dependent job":       {composeWithRedis + "  report: {labels: {SlimFaas/Job: true}, depends_on: [redis]}", ""},
+		"run by profile":      {composeWithRedis + "  migrate: {profiles: [tools], depends_on: [redis]}", ""},
+		"run with scale 0":    {composeWithRedis + "  migrate: {scale: 0, depends_on: [redis]}", ""},
+		"run with replicas 0": {composeWithRedis + "  migrate: {deploy: {replicas: 0}, depends_on: [redis]}", ""},
+		"daemon in a profile": {composeWithRedis + "  worker: {profiles: [full], restart: always, depends_on: [redis]}",
+			"service worker depends on it"},
 		"SlimFaas itself": {composeWithRedis +
 			"  gateway: {image: 'registry:5000/slimfaas/edge:1', depends_on: [redis]}", ""},
 		"never sleeps": {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n" +
