@@ -31,6 +31,9 @@ func TestViews(t *testing.T) {
   mailer:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
+  store:
+    command: [%[1]q]
+    annotations: {SlimFaas/Function: "true"}
   ticker:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
@@ -39,10 +42,14 @@ func TestViews(t *testing.T) {
     command: [sh, -c, 'exit $0']
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true", SlimFaas/Schedules: '[{"Schedule": "0 3 1 1 *", "TimeZone": "Europe/Paris"}]'}
+  backup:
+    command: [echo, done]
+    annotations: {SlimFaas/Job: "true", SlimFaas/DependsOn: "store,typo,processes:db"}
 `})
 	for name, run := range map[string]func(*testing.T, *cluster.Cluster, harness.CLI){
 		"job results": testJobResults, "messages": testShowMessages, "unread stream": testUnreadStream,
 		"merged logs": testMergedLogs, "stream latency": testStreamIsNotLatency, "backlog": testPostponedBacklog,
+		"unknown dependency": testUnknownJobDependency,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -105,6 +112,14 @@ func testJobResults(t *testing.T, c *cluster.Cluster, cli harness.CLI) {
 	cli.Run("explain report", 1, "slimfaas explain job/report")
 	cli.Run("run report 0 --wait", 0, "")
 	expectPattern(t, cli.Run("jobs", 0, ""), `report +\w+ +0 +0 +`+schedule+` +in \w+ +Succeeded`)
+}
+
+func testUnknownJobDependency(t *testing.T, c *cluster.Cluster, cli harness.CLI) {
+	harness.JobClient{T: t, Cluster: c}.WaitForJob("backup")
+	cli.Run("run backup --wait", 0, "done")
+	if out := cli.Run("explain job/backup", 0, "DependsOn lists typo,"); strings.Count(out, "DependsOn lists") != 1 {
+		t.Errorf("want only one name to be unknown:\n%s", out)
+	}
 }
 
 func testShowMessages(t *testing.T, c *cluster.Cluster, cli harness.CLI) {

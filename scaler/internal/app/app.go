@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/controller"
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/election"
 	"github.com/slimfaas/slimfaas/scaler/internal/jobs"
@@ -186,6 +187,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.waker.WakeNow,
 		PublishAddresses: a.controller.PublishJobAddresses, PublishedJobs: a.controller.Publisher.JobNamespaces,
 		Log:                      options.Log,
+		DependencyWarnings:       a.dependencyWarnings,
 		SetDependencies:          a.controller.SetJobDependencies,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
 		ResolveDependencies: func(namespace string, dependsOn []string) []string {
@@ -317,6 +319,14 @@ func (a *App) isFunctionReady(name string) bool {
 		return !a.workloads.IsDisconnected(name)
 	}
 	return function.RanToCompletion || (function.ReadyReplicas() > 0 && !a.controller.HoldsBackJobs(name))
+}
+
+// dependencyWarnings warns about a job's dependency that counts as ready only because it is unknown.
+func (a *App) dependencyWarnings(name string) []string {
+	if a.workloads.Snapshot().Functions[name] != nil || a.workloads.IsDisconnected(name) {
+		return nil
+	}
+	return decide.UnknownDependencyWarnings(name)
 }
 
 // checkReady returns nil once the bus is connected and the orchestrator's state has been read. Otherwise the

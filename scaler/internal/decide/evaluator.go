@@ -253,17 +253,23 @@ func (n *wakeNeed) merge(otherName string, other wakeNeed, causeText string) {
 	n.lastWokenByOthersAt = latestTime(n.lastWokenByOthersAt, other.lastPropagatingActivityAt, other.lastWokenByOthersAt)
 }
 
+// UnknownDependencyWarnings returns the warning, if any, for a DependsOn entry that matches no function.
+func UnknownDependencyWarnings(name string) []string {
+	// A "processes:" entry names an ordinary process that bin/local starts on a developer's machine.
+	if strings.HasPrefix(strings.ToLower(name), "processes:") {
+		return nil
+	}
+	return []string{"DependsOn lists " + name + ", which is not a known function and is treated as ready"}
+}
+
 // unreadyDependencies returns the dependencies that f must wait for before it starts, and warnings about
 // those that are unknown, cyclic, misconfigured or stopped.
 func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []string) {
 	for _, name := range f.Spec.DependsOn {
 		dep, known := ev.byName[name]
 		switch {
-		// A "processes:" entry names an ordinary process that bin/local starts on a developer's machine. It
-		// is not a function, so it is not waited for here.
-		case strings.HasPrefix(strings.ToLower(name), "processes:"):
 		case !known:
-			warnings = append(warnings, "DependsOn lists "+name+", which is not a known function and is treated as ready")
+			warnings = append(warnings, UnknownDependencyWarnings(name)...)
 		case slices.Contains(ev.cycles[f.Name], name):
 			warnings = append(warnings,
 				"DependsOn has a cycle ("+strings.Join(ev.cycles[f.Name], ", ")+"), so these functions start in any order")

@@ -54,6 +54,8 @@ type Options struct {
 	ResolveDependencies func(namespace string, dependsOn []string) []string
 	// CheckDependencies returns an error if the functions can never be ready at the same time.
 	CheckDependencies func(functions []string) error
+	// DependencyWarnings returns the warnings about a dependency, for Explain.
+	DependencyWarnings func(function string) []string
 	// Wake wakes functions. It is called repeatedly for as long as they are needed.
 	Wake func(functions []string)
 	// SetDependencies is told Plan.Dependencies in every pass, before a run begins. It must not block.

@@ -33,6 +33,7 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 		ResolveDependencies: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
 		IsFunctionReady:     func(name string) bool { return name != "db.shop" },
 		CheckDependencies:   func([]string) error { return nil },
+		DependencyWarnings:  func(string) []string { return nil },
 		Wake: func(names []string) {
 			woken = names
 			cancel()

@@ -57,6 +57,7 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 		e.Problems = append(e.Problems, err.Error())
 	}
 	for _, function := range dependencies {
+		e.Problems = append(e.Problems, c.DependencyWarnings(function)...)
 		if !c.IsFunctionReady(function) {
 			e.UnreadyDependencies = append(e.UnreadyDependencies, function)
 		}
