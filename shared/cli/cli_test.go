@@ -273,3 +273,24 @@ func TestHelpDoesNotConnect(t *testing.T) {
 		}
 	}
 }
+
+// The edge refuses both callers alike, but lists the job only for the operator.
+func TestRunExplainsPrivateJobOnlyToOperator(t *testing.T) {
+	t.Parallel()
+	for jobs, want := range map[string]string{
+		`[{"Name":"backup","Visibility":"Private"}]`: `job "backup" is private`,
+		`[]`: `job "Backup" not found`,
+	} {
+		edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/jobs/status" {
+				fmt.Fprint(w, jobs)
+				return
+			}
+			problem.Write(w, problem.Problem{Type: "urn:slimfaas:not-found", Status: http.StatusNotFound})
+		}))
+		t.Cleanup(edge.Close)
+		if status, _, err := runCommand(t, edge.URL, "run", "Backup"); status != 1 || !strings.Contains(err, want) {
+			t.Errorf("with the jobs %s: exit status %d and %q, want %q", jobs, status, err, want)
+		}
+	}
+}

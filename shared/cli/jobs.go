@@ -68,7 +68,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 						"to run the application in this directory, use `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
 				}
-				return e.unknownJobError(ctx, args[0])
+				return e.refusedRunError(ctx, args[0])
 			}
 			if err == nil {
 				err = json.Unmarshal(resp, &acceptedRun)

@@ -22,6 +22,21 @@ func (e *Edge) unknownJobError(ctx context.Context, name string) error {
 	return fmt.Errorf("job %q not found%s; `slimfaas jobs` lists the jobs", name, didYouMean(name, e.jobNames(ctx)))
 }
 
+// refusedRunError explains a 404 for a new run. An operator that is not an internal caller can list a private job,
+// but not start it. Other external callers cannot list it, and so learn nothing here.
+func (e *Edge) refusedRunError(ctx context.Context, name string) error {
+	var jobs []jobStatus
+	_ = e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &jobs) // the list only improves the message
+	for _, j := range jobs {
+		if strings.EqualFold(j.Name, name) && j.Visibility == "Private" {
+			return fmt.Errorf("job %q is private, and this address is not an internal caller; "+
+				"set SLIMFAAS_API_KEY to an operator key, or start it in the edge's container, "+
+				"as in `docker compose exec slimfaas /edge run %s`", j.Name, j.Name)
+		}
+	}
+	return e.unknownJobError(ctx, name)
+}
+
 // functionNames returns the names of the functions that this caller may see. It ignores errors, because the
 // names only serve to improve another error message.
 func (e *Edge) functionNames(ctx context.Context) (names []string) {
