@@ -18,9 +18,9 @@ import (
 
 const restartAdvice = "run `slimfaas down`, then run `slimfaas up` again"
 
-// followAndReload shows the project's summary and output and serves reloads, until ctx is done. unwatchedSince is
-// when the project was started.
-func (s *session) followAndReload(ctx context.Context, unwatchedSince time.Time) {
+// followAndReload shows the project's summary and output and serves reloads, until ctx is done.
+func (s *session) followAndReload(ctx context.Context) {
+	var unwatchedSince time.Time // zero at first, or else code that the project generates at startup would restart it
 	trackers := map[string]*statusTracker{}
 	for ctx.Err() == nil {
 		followCtx, cancel := context.WithCancel(ctx)

@@ -119,14 +119,13 @@ func (s *session) join(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	startedAt := time.Now()
 	return s.client.Join(ctx, request, func(reply wire.LocalJoined) {
 		switch reply.Type {
 		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply
 		case wire.LocalJoinEventReady:
 			s.joinResult.PortURLs, s.joinResult.Notes = reply.PortURLs, append(s.joinResult.Notes, reply.Notes...)
-			wg.Go(func() { s.followAndReload(ctx, startedAt) })
+			wg.Go(func() { s.followAndReload(ctx) })
 		}
 	})
 }
