@@ -87,10 +87,15 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.sendPauseRequest(ctx, http.MethodDelete, args[0], "")
-				if err == nil {
-					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; the next call wakes it")
+				if err != nil {
+					return err
 				}
-				return err
+				outcome := "is resumed; the next call wakes it"
+				if isNotFound(e.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(args[0]), nil, nil)) {
+					outcome = "no longer exists; it will not be paused if you recreate it"
+				}
+				fmt.Fprintln(c.OutOrStdout(), args[0], outcome)
+				return nil
 			})
 		},
 	}

@@ -28,6 +28,7 @@ type operatorFixture struct {
 	metricsRequest      *wire.ExplainRequest                             // the last metrics request sent to the scaler
 	metricsResponse     *wire.ExplainResponse                            // the fake scaler's response to a metrics request
 	scaleOps            []*wire.SetScale
+	overrides           []*wire.Override
 	submitOpErr         error
 	fetchMembersErr     error
 	stateAndAttemptsErr error            // returned by FetchCoordinationState and CollectAttempts
@@ -86,7 +87,8 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 					{Id: 4, Name: "scaler-0", Kind: wire.SessionKind_SESSION_KIND_SCALER},
 					{Id: 5, Name: "edge-1", Kind: wire.SessionKind_SESSION_KIND_EDGE, Vanished: true, EndedUnixMs: 1},
 				},
-				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
+				Overrides: fx.overrides,
+				Locks:     []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
 			}, fx.stateAndAttemptsErr
 		},
 		FunctionTableDigest: func() *wire.TableDigest {

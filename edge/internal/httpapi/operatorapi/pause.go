@@ -38,11 +38,15 @@ func refusePaused(w http.ResponseWriter, f *replica.Function) {
 
 // servePause serves PUT and DELETE /pause/{function}. Both are idempotent.
 func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	wantsPause := r.Method == http.MethodPut
+	if _, exists := o.api.FindFunction(info.Name); !exists && !wantsPause && o.api.FunctionTableSynced() {
+		o.resumeRemovedFunction(w, r, info.Name)
+		return
+	}
 	f, ok := o.api.FindFunctionOrRefuse(w, info)
 	if !ok {
 		return
 	}
-	wantsPause := r.Method == http.MethodPut
 	if wantsPause && !o.checkPausable(w, r, f) {
 		return
 	}
@@ -78,6 +82,27 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// resumeRemovedFunction ends the pause that a removed function left behind, or responds with 404 if there is none.
+// No record says which namespace the function had, so the operator must give the exact key; see hold.PauseSubject.
+func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pauseKey string) {
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+	defer cancel()
+	state, err := o.FetchCoordinationState(ctx)
+	if err != nil {
+		o.writeUnconfirmedChange(w, err)
+		return
+	}
+	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
+	if !isPaused {
+		httpapi.Refuse(w, validate.NotFound())
+		return
+	}
+	if o.applyOverrides(ctx, w, hold.ResumeOps(activePause)...) {
+		o.Log.Info("operator paused or resumed a function", "fn", pauseKey, "paused", false)
+		w.WriteHeader(http.StatusNoContent)
+	}
 }
 
 // checkPausable asks the leading scaler whether it would honor a pause, and gives it the pause's timeout. If not, it

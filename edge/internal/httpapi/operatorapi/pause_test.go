@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
@@ -39,5 +40,27 @@ func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 		"/cluster"); !strings.Contains(w.Body.String(),
 		`"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}
+
+func TestResumeEndsPauseOfRemovedFunction(t *testing.T) {
+	t.Parallel()
+	fx := newOperatorFixture(t)
+	fx.overrides = []*wire.Override{{Function: "paused/old"}}
+	for _, c := range []struct{ peer, method, path string }{
+		{apitest.ExternalPeer, "DELETE", "/pause/old"},
+		{apitest.LoopbackPeer, "PUT", "/pause/old"},
+		{apitest.LoopbackPeer, "DELETE", "/pause/other"},
+	} {
+		if w := apitest.DoRequest(fx.API.InternalHandler(), c.peer, c.method, c.path); w.Code != 404 || len(fx.scaleOps) > 0 {
+			t.Fatalf("%v: %d, stored %v", c, w.Code, fx.scaleOps)
+		}
+	}
+	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "DELETE", "/pause/old")
+	if w.Code != 204 || len(fx.scaleOps) != 2 {
+		t.Fatalf("%d %s, stored %v", w.Code, w.Body, fx.scaleOps)
+	}
+	if op := fx.scaleOps[1]; op.GetFunction() != "paused/old" || op.GetReplicas() != -1 {
+		t.Errorf("stored %v, want the pause to be deleted", op)
 	}
 }
