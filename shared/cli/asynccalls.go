@@ -63,7 +63,8 @@ func (c *asyncCall) tableRow() []string {
 		lastOutcome = "waits for its ordering key"
 	}
 	attempts := strconv.Itoa(c.Attempts)
-	if c.FinishedAt == nil { // a finished call has no attempts left, whatever its limit was
+	// A finished call has no attempts left, whatever its limit was. The limit of a removed function is unknown.
+	if c.FinishedAt == nil && c.MaxAttempts > 0 {
 		attempts += " of " + strconv.Itoa(c.MaxAttempts)
 	}
 	return []string{
@@ -284,11 +285,18 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 	case asJSON:
 		return PrintJSON(c.OutOrStdout(), resp)
 	}
-	if err := printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("FINISHED"), 0, ""); err != nil {
+	var call asyncCall
+	if err := json.Unmarshal(resp, &call); err != nil {
+		return fmt.Errorf("decoding the status of the call: %w", err)
+	}
+	header := callTableHeader("FINISHED")
+	if call.FinishedAt == nil {
+		header = callTableHeader("NEXT ATTEMPT")
+	}
+	if err := printCalls(c, append(append([]byte{'['}, resp...), ']'), header, 0, ""); err != nil {
 		return err
 	}
-	var call asyncCall
-	if json.Unmarshal(resp, &call) == nil && (call.State == "Dead" || call.WaitsForOrderingKey) {
+	if call.State == "Dead" || call.WaitsForOrderingKey {
 		_ = e.DoJSON(ctx, http.MethodGet, "/async-calls/"+id+"/details", nil, &call) // fails unless the user is an operator
 	}
 	if call.BlockedBy != "" {

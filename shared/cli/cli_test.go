@@ -18,7 +18,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const callID = "0193e0a8-7d1c-7c3e-9b57-0a1b2c3d4e5f"
+const (
+	callID        = "0193e0a8-7d1c-7c3e-9b57-0a1b2c3d4e5f"
+	waitingCallID = "0193e0a8-7d1c-7c3e-9b57-000000000001"
+	deadCallID    = "0193e0a8-7d1c-7c3e-9b57-000000000002"
+	unknownCallID = "0193e0a8-7d1c-7c3e-9b57-000000000003"
+)
 
 // cannedResponses maps a method and path to the fake edge's response body. The integration tests run the same
 // commands against a real edge.
@@ -64,6 +69,11 @@ var cannedResponses = map[string]string{
 	"GET /job/greet/" + callID + "/logs": "hello\n",
 	"GET /cluster":                       `{"Installation":"x","Queue":{"Leader":"queue-1","Members":[{"Name":"queue-1","Voter":true}]},"Scaler":{"Leader":""},"Edges":[{"Name":"edge-0"}]}`,
 	"GET /function/fib/":                 "Hello",
+
+	"GET /async-calls/" + waitingCallID: `{"Function":"gone","State":"Waiting","NextTryAt":"2126-01-02T03:04:05.000Z"}`,
+	"GET /async-calls/" + deadCallID:    `{"Function":"fib","State":"Dead"}`,
+	"DELETE /pause/fib":                 "",
+	"DELETE /pause/gone":                "",
 }
 
 // startFakeEdge starts a fake of the SlimFaas proxy and returns its URL. It serves cannedResponses and echoes
@@ -190,6 +200,14 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"dead-letters redrive fib", 0, "1 dead letter of fib queued for retry", ""},
 		{"dead-letters redrive fib " + callID, 0, "1 dead letter", ""},
 		{"dead-letters redrive fib that", 2, "", `invalid ID "that"`},
+		{"calls " + callID, 0, "FINISHED", ""},
+		{"calls " + waitingCallID, 0, "NEXT ATTEMPT", ""},
+		{"calls " + waitingCallID, 0, "Waiting  0  ", ""},
+		{"resume fib", 0, "fib is resumed", ""},
+		{"resume gone", 0, "gone no longer exists", ""},
+		{"dead-letters redrive gone " + waitingCallID, 1, "", "is not a dead letter: its state is Waiting"},
+		{"dead-letters redrive gone " + deadCallID, 1, "", "the call was sent to fib"},
+		{"dead-letters redrive gone " + unknownCallID, 1, "", "may have been retried or deleted"},
 		{"dead-letters redrive gone", 1, "", `function "gone" not found`},
 		{"dead-letters purge fib", 2, "", "--all"},
 		{"dead-letters purge fib --all", 0, "4 dead letters of fib deleted", ""},

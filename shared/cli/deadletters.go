@@ -187,11 +187,25 @@ func (cs commandSet) redriveOrPurge(
 		case asJSON:
 			return PrintJSON(c.OutOrStdout(), resp)
 		case affected == 0 && len(args) == 2:
-			return fmt.Errorf("dead letter %s not found; it may have been retried or deleted, or have expired", args[1])
+			return e.diagnoseDeadLetterNotFound(ctx, args[0], args[1])
 		case affected == 0 && !e.hasFunction(ctx, args[0]):
 			return e.UnknownFunctionError(ctx, args[0])
 		}
 		printResult(c.OutOrStdout(), affected)
 		return nil
 	})
+}
+
+// diagnoseDeadLetterNotFound returns the error for an ID that is not among the function's dead letters.
+func (e *Edge) diagnoseDeadLetterNotFound(ctx context.Context, function, id string) error {
+	var call asyncCall
+	err := e.DoJSON(ctx, http.MethodGet, "/async-calls/"+id, nil, &call)
+	switch {
+	case err != nil: // the status is gone too
+	case call.State != "Dead":
+		return fmt.Errorf("call %s is not a dead letter: its state is %s; see `slimfaas calls %[1]s`", id, call.State)
+	case call.Function != function:
+		return fmt.Errorf("dead letter %s not found for %s; the call was sent to %s", id, function, call.Function)
+	}
+	return fmt.Errorf("dead letter %s not found; it may have been retried or deleted, or have expired", id)
 }
