@@ -215,7 +215,12 @@ func (l Routes) streamFunctionLogs(
 	for _, replica := range names {
 		request := newReplicaLogRequest(f.Name(), replica, params.Options)
 		if len(names) == 1 {
-			return l.ReadLog(ctx, request, &printable.Writer{W: out})
+			err := l.ReadLog(ctx, request, &printable.Writer{W: out})
+			if f.HasWorkers() && errors.Is(err, queueclient.ErrNoLog) {
+				return fmt.Errorf("%w: %s is a WebSocket worker, whose logs SlimFaas cannot read; "+
+					"read them where the worker runs", queueclient.ErrNoLog, f.Name())
+			}
+			return err
 		}
 		readers.Go(func() error {
 			lines := &linePrefixer{dst: out, replicaName: replica}

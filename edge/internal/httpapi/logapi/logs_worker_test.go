@@ -1,0 +1,33 @@
+package logapi_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/logapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestMissingLogOfWorkerIsExplained(t *testing.T) {
+	t.Parallel()
+	fx := apitest.NewFixture(t)
+	fx.AddFunction("remote", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
+	fx.AddFunction("plain", function.Specification{}, &wire.FunctionRecord{})
+	logapi.Register(fx.API, logapi.Routes{
+		ReadLog:     func(context.Context, *wire.ReadLogRequest, io.Writer) error { return queueclient.ErrNoLog },
+		ReaderSlots: quota.NewPool("readers", 1, quota.Rule{}),
+	})
+	for name, isWorker := range map[string]bool{"remote": true, "plain": false} {
+		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/logs/"+name)
+		body := w.Body.String()
+		if w.Code != 404 || !strings.Contains(body, "no-output") || strings.Contains(body, "cannot read") != isWorker {
+			t.Errorf("%s: %d %s", name, w.Code, body)
+		}
+	}
+}
