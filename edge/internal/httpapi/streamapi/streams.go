@@ -151,7 +151,7 @@ func (s *Routes) serveAdministration(w http.ResponseWriter, r *http.Request, inf
 	defer reservation.Release()
 	if response := s.queryQueueLeader(w, r, request); response != nil {
 		if streams.IsChange(request.GetOperation()) && response.GetAnswer().GetStatus() < http.StatusBadRequest {
-			s.Log.Info("operator changed a stream", "method", r.Method, "stream", info.Name, "path", info.Subpath)
+			s.Log.Info("stream changed by request", "method", r.Method, "stream", info.Name, "path", info.Subpath)
 		}
 		relayStreamResponse(w, info, response.GetAnswer())
 	}

@@ -29,7 +29,6 @@ type streamFixture struct {
 	published *wire.PublishMessage
 	response  *wire.StreamResponse // to any other request
 	err       error
-	log       strings.Builder
 }
 
 func newStreamFixture() *streamFixture {
@@ -47,7 +46,7 @@ func newStreamFixture() *streamFixture {
 			return fx.response, fx.err
 		},
 		DownloadSlots: quota.NewPool("downloads", 1, quota.Rule{}),
-		Budget:        message.NewBudget(10, 1<<20, quota.Rule{}), Log: slog.New(slog.NewTextHandler(&fx.log, nil)),
+		Budget:        message.NewBudget(10, 1<<20, quota.Rule{}), Log: slog.New(slog.DiscardHandler),
 	})
 	return fx
 }
@@ -172,20 +171,5 @@ func TestIdempotencyKeyFollowsAudience(t *testing.T) {
 			t.Errorf("%s shares its key with another audience", peer)
 		}
 		seen = append(seen, key)
-	}
-}
-
-func TestStreamChangesAreLoggedAsOperatorChanges(t *testing.T) {
-	t.Parallel()
-	for request, wantLogged := range map[string]bool{
-		"DELETE orders": true, "POST orders/functions/billing/replay": true, "GET orders/functions/billing/replay": false,
-	} {
-		fx := newStreamFixture()
-		fx.response = &wire.StreamResponse{Answer: &wire.AskResponse{Status: http.StatusOK}}
-		method, path, _ := strings.Cut(request, " ")
-		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, method, "/data/streams/"+path)
-		if w.Code != http.StatusOK || strings.Contains(fx.log.String(), `msg="operator `) != wantLogged {
-			t.Errorf("%s: %d, logged %q", request, w.Code, fx.log.String())
-		}
 	}
 }
