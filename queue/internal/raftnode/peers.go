@@ -353,6 +353,7 @@ func (p *peerCoordinator) pollPeerOnce(name string) error {
 	// exchangeStatus requests the member's status, and also samples its clock from the response.
 	peerStatus, err := p.exchangeStatus(name, ownStatus)
 	if err != nil {
+		p.withAdmission(func(adm *admission.Node) { adm.HandleStatusFailure(name) })
 		return err
 	}
 	roundTrip := p.node.config.Clock().Sub(sentAt)

@@ -171,11 +171,21 @@ func (n *Node) HandleStatusRequest(name string, ownStatus, peerStatus Status) (r
 	return rememberedProgress
 }
 
+// HandleStatusFailure records that a status request to a member got no response.
+func (n *Node) HandleStatusFailure(name string) {
+	if peer := n.Peers[name]; peer != nil {
+		peer.isUnreachable = true
+	}
+}
+
 // HandleStatusResponse records peerStatus, a member's response to a request that carried ownStatus. An error
 // means that this node must stop. isNewlyForeign is true the first time the member reports a different
 // cluster ID; from then on, no Raft messages are exchanged with it.
 func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (isNewlyForeign bool, err error) {
 	peer := n.Peers[name]
+	if peer != nil {
+		peer.isUnreachable = false
+	}
 	if peerStatus.IsOtherCluster(ownStatus) {
 		if peer != nil {
 			isNewlyForeign = !peer.InOtherCluster
@@ -361,6 +371,7 @@ var (
 	ErrSingleNodeCluster    = errors.New("this node is a separate single-node cluster")
 	ErrOtherCluster         = errors.New("the other node belongs to another cluster")
 	ErrLeaderClusterUnknown = errors.New("the other node has not reported its cluster ID yet")
+	ErrLogUnconfirmed       = errors.New("this node has just started and is still checking its log")
 )
 
 // MessageType is the type of an incoming Raft message.
@@ -401,10 +412,23 @@ func (n *Node) CheckIncoming(messageType MessageType, from string, health DiskHe
 		return ErrSingleNodeCluster
 	case n.State == Refilling && n.isClusterIDUnknownFor(from):
 		return ErrLeaderClusterUnknown
+	case n.awaitsConfirmationFrom(from):
+		return ErrLogUnconfirmed
 	case messageType != Heartbeat && health.DiskFull:
 		return ErrDiskFull
 	}
 	return nil
+}
+
+// awaitsConfirmationFrom reports whether the leader's messages must wait until it has confirmed this node's log.
+// They would advance a rolled-back directory, which could then pass the check at its next start. A leader that this
+// node does not know or cannot reach is exempt, because only its entries can bring the membership up to date.
+func (n *Node) awaitsConfirmationFrom(leader string) bool {
+	if n.State != Unconfirmed || !slices.ContainsFunc(n.Members, func(s Server) bool { return s.Name == leader }) {
+		return false
+	}
+	peer := n.Peers[leader]
+	return peer == nil || (!peer.ConfirmedOurLog && !peer.isUnreachable)
 }
 
 // CheckOutgoing returns an error if this node must not send Raft messages to the named node.

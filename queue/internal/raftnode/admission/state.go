@@ -158,4 +158,6 @@ type Peer struct {
 
 	ClockSkew     time.Duration // how far its wall clock is ahead of this node's
 	IsClockSkewed bool          // ClockSkew is large enough for a warning
+
+	isUnreachable bool // the last status request got no response
 }

@@ -1,0 +1,40 @@
+package admission
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestRestartedNodeFollowsLeaderOnlyAfterCheckingItsLog(t *testing.T) {
+	t.Parallel()
+	respond := func(n *Node, rememberedIndex uint64) {
+		_, _ = n.HandleStatusResponse("b", Status{State: Unconfirmed.String()},
+			Status{RequesterProgress: Progress{Term: 2, CommitIndex: rememberedIndex}})
+	}
+	for name, c := range map[string]struct {
+		prepare func(*Node)
+		want    error
+	}{
+		"no response yet":    {func(*Node) {}, ErrLogUnconfirmed},
+		"no request yet":     {func(n *Node) { n.Peers = nil }, ErrLogUnconfirmed},
+		"confirmed":          {func(n *Node) { respond(n, 50) }, nil},
+		"rolled back":        {func(n *Node) { respond(n, 145) }, ErrLogUnconfirmed},
+		"leader unreachable": {func(n *Node) { n.HandleStatusFailure("b") }, nil},
+		"other unreachable":  {func(n *Node) { n.HandleStatusFailure("c") }, ErrLogUnconfirmed},
+		"leader unknown":     {func(n *Node) { n.SetMembers([]Server{{"a", true}, {"c", true}}) }, nil},
+		"admitted":           {func(n *Node) { n.SetState(Admitted) }, nil},
+		"rolled back, after a failed request": {func(n *Node) {
+			n.HandleStatusFailure("b")
+			respond(n, 145)
+		}, ErrLogUnconfirmed},
+	} {
+		n := &Node{Name: "a", State: Unconfirmed, ProgressAtStart: Progress{Term: 2, CommitIndex: 50}}
+		n.SetMembers([]Server{{"a", true}, {"b", true}, {"c", true}})
+		c.prepare(n)
+		for _, messageType := range []MessageType{Heartbeat, Entries, Snapshot} {
+			if err := n.CheckIncoming(messageType, "b", DiskHealth{}); !errors.Is(err, c.want) {
+				t.Errorf("%s, message type %d: got %v, want %v", name, messageType, err, c.want)
+			}
+		}
+	}
+}
