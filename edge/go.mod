@@ -8,7 +8,7 @@ require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
 	github.com/prometheus/procfs v0.22.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20261229192611-4a5af96cb9d3
+	github.com/slimfaas/slimfaas/shared v0.0.0-20261230003259-8ffbe711d87b
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.47.0
 	go.opentelemetry.io/otel/sdk v1.47.0
