@@ -433,8 +433,12 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 		window.noticeAt = Date.now();
 		observer.disconnect();
 	}).observe(document.body, {subtree: true, childList: true, attributes: true, characterData: true}), true)`
-	pages := map[string]tab{"directly": b.openDashboard(edge), "through a proxy": b.openDashboard(proxy.URL)}
+	pages := map[string]tab{
+		"directly": b.openDashboard(edge + "/#tab=jobs"), "through a proxy": b.openDashboard(proxy.URL + "/#tab=jobs"),
+	}
 	for route, p := range pages {
+		// The page reloads if it fails to fetch a script. The jobs appear only when it has them all.
+		p.waitFor("all scripts are loaded "+route, "document.querySelector('.jobs') !== null && (location.hash = '', true)")
 		p.waitFor("it is live "+route, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")
 	}
 	for _, fault := range []struct {
