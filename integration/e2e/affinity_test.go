@@ -26,6 +26,7 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		for _, name := range []string{"bycookie", "byclient", "byheader"} {
 			harness.WaitForReadyReplicas(c, name, 3)
+			waitForSlowStart(t.Context(), c, name, 3)
 			var callers sync.WaitGroup
 			var mu sync.Mutex
 			usedReplicas := map[string]bool{}
@@ -45,6 +46,25 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 				t.Errorf("%s: all callers are at %v", name, usedReplicas)
 			}
 		}
+	})
+}
+
+// waitForSlowStart waits until new callers have reached each of the function's replicas. Until their slow start ends,
+// replicas that joined the first one get calls only while that one is busy.
+func waitForSlowStart(ctx context.Context, c *cluster.Cluster, function string, replicas int) {
+	reached := map[string]bool{}
+	callers := 0
+	c.Eventually(30*time.Second, "new callers reach every replica of "+function, func() error {
+		client := newSessionClient(callers)
+		callers++
+		if err := client.call(ctx, c.URL(0)+"/function/"+function+"/x"); err != nil {
+			return err
+		}
+		reached[client.replica] = true
+		if len(reached) < replicas {
+			return fmt.Errorf("reached only %v", reached)
+		}
+		return nil
 	})
 }
 
