@@ -12,8 +12,9 @@ export class ConfirmDialog extends Component {
   }
 
   render({ text, yes, no, do: act }) {
+    // The close event of a removed dialog can arrive after the next one has opened.
     return html`
-      <dialog aria-label="Confirm" onClose=${no}>
+      <dialog aria-label="Confirm" onClose=${(event) => event.target.isConnected && no()}>
         <p>${text}</p>
         <p class="actions"><button onClick=${no}>Cancel</button><button class="sure" onClick=${act}>${yes}</button></p>
       </dialog>
