@@ -144,6 +144,9 @@ func (t *leaderTerm) reconcile(
 	if record := t.syncServices(now); record != nil {
 		records = append(records, record)
 	}
+	if isFirstPass {
+		t.Publisher.MarkComplete()
+	}
 	if !isFirstPass || len(records) <= maxInitialAnnouncements {
 		for _, record := range records {
 			t.announceRecord(record)

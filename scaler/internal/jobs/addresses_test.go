@@ -120,6 +120,7 @@ func TestRunsStayInternalWhenTheLeaderChanges(t *testing.T) {
 		}
 		return nil
 	}
+	p.MarkComplete()
 	pages, _ := p.Pages(nil)
 	for page := range pages {
 		for _, record := range page.GetRecords() {

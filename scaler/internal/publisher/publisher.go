@@ -54,7 +54,15 @@ func (p *Publisher) BeginTerm(epoch uint64) {
 	p.leading, p.epoch, p.seq = true, epoch, 0
 	// The scaler only serves the records, so the table need not decode their specifications.
 	p.table, p.records, p.deletedAt = table.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
-	p.table.MarkSynced() // this table is the source of truth
+}
+
+// MarkComplete lets other programs pull the term's table. They drop every function that a pull does not list.
+func (p *Publisher) MarkComplete() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leading {
+		p.table.MarkSynced()
+	}
 }
 
 // EndTerm discards the table at the end of a term.
@@ -164,7 +172,7 @@ func (p *Publisher) PruneDeletions(now time.Time, maxAge time.Duration) {
 var ErrNotLeading = errors.New("this scaler is not the leader")
 
 // Pages returns a consistent snapshot of the records newer than afterVersion, in pages. The first page
-// carries the digest.
+// carries the digest. It fails until MarkComplete is called.
 func (p *Publisher) Pages(afterVersion *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

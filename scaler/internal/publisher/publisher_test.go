@@ -198,6 +198,7 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		p.Set(newRecord(name, 1))
 	}
+	p.MarkComplete()
 	receiver := table.New()
 	digest, full := pull(t, p, receiver, nil)
 	if !full || !receiver.Matches(p.Digest()) || digest.GetLeader() != "scaler-0" || digest.GetLeaderApi() != "here:1" {
@@ -223,6 +224,10 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 	}
 	p.BeginTerm(9) // a new term without b
 	p.Set(newRecord("a", 1))
+	if _, err := p.Pages(nil); err == nil {
+		t.Error("a table can be pulled while it is being built")
+	}
+	p.MarkComplete()
 	if _, full := pull(t, p, receiver, receiver.Digest().GetVersion()); !full || !receiver.Matches(p.Digest()) {
 		t.Errorf("pull over a change of epoch: full %v, %v, want %v", full, receiver.Digest(), p.Digest())
 	}
