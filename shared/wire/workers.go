@@ -6,6 +6,10 @@ const (
 	// KindWorker is the FunctionRecord.Kind of a function that is served by workers: processes that connect
 	// to an edge over WebSocket. The value comes from SlimFaas for .NET.
 	KindWorker = "WebSocket"
+	// WorkersUnknownRecord names a record that is in the function table while the table may lack the functions of
+	// workers, because the queue has not listed them yet. It is named like the record of a job, which no release takes
+	// for a function.
+	WorkersUnknownRecord = "job//workers-unknown"
 	// WorkerSupportSuffix marks an edge that can call workers. The edge appends it to its incarnation, the
 	// unique ID of its process. The queue stores the incarnations of all edges, so whichever node leads it
 	// can tell whether an older edge without worker support is still running.

@@ -86,6 +86,10 @@ func (a *App) buildServers() {
 		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
 		ReservedHosts:          a.reservedHosts, RejectUnknownHosts: options.Access.RejectUnknownHosts,
 		FunctionTableSynced: a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
+		WorkersUnknown: func() bool {
+			_, isUnknown := a.functionTable.Get(wire.WorkersUnknownRecord)
+			return isUnknown
+		},
 		AccessLog: accessLog, LoadShedder: a.loadShedder, StallBudget: stallBudget,
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,

@@ -94,6 +94,8 @@ type Options struct {
 	// scaler's list of all functions and their replicas. Until then, an unknown function gets 503 instead of
 	// 404.
 	FunctionTableSynced func() bool
+	// WorkersUnknown reports whether that table may still lack the functions of workers. It may be nil.
+	WorkersUnknown func() bool
 	// AwaitFunctionTable blocks until FunctionTableSynced is true or ctx is done. If it is nil, requests do
 	// not wait.
 	AwaitFunctionTable func(ctx context.Context) error

@@ -44,7 +44,7 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		f, decision = a.decideRoute(info, action)
 	}
 	if action == access.Call {
-		if f == nil && !a.FunctionTableSynced() {
+		if f == nil && !a.KnowsAllFunctions() {
 			RefuseFunctionTableNotSynced(w)
 			return false
 		}

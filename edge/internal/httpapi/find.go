@@ -38,12 +38,17 @@ func (a *API) CanonicalFunctionName(name string) string {
 	return name
 }
 
+// KnowsAllFunctions reports whether a function that the edge does not find is certain not to exist.
+func (a *API) KnowsAllFunctions() bool {
+	return a.FunctionTableSynced() && (a.WorkersUnknown == nil || !a.WorkersUnknown())
+}
+
 // FindFunctionOrRefuse returns the function that the request names. If there is none, it writes the error response.
 func (a *API) FindFunctionOrRefuse(w http.ResponseWriter, info *RequestInfo) (f *replica.Function, ok bool) {
 	f, ok = a.FindFunction(info.Name)
 	switch {
 	case ok:
-	case !a.FunctionTableSynced():
+	case !a.KnowsAllFunctions():
 		RefuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())

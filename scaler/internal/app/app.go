@@ -113,6 +113,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	a.workloads = workload.New(time.Now, options.Log)
+	a.workloads.ExpectWorkers()
 	a.workloads.ServicePorts = options.ServicePorts
 	a.workloads.HostRules, a.workloads.NamespacesTrustEachOther = options.HostRules, options.NamespacesTrustEachOther
 	a.workloads.Namespace = options.Namespace

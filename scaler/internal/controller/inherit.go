@@ -27,6 +27,7 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	functionByHost, functionByPort := map[string]string{}, map[int]string{}
 	t.inheritedStops = map[string]*wire.FunctionRecord{}
 	var workerRecords, recordsWithReplicas []*wire.FunctionRecord
+	listsWorkers := true
 	for page, err := range t.ReadTable(ctx, nil) {
 		if err != nil {
 			t.Log.Warn("cannot read host name owners; a contested name or port may go to the older function", "err", err)
@@ -40,6 +41,8 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 				t.inheritedStops[record.GetName()] = record
 			}
 			switch {
+			case record.GetName() == wire.WorkersUnknownRecord:
+				listsWorkers = record.GetDeleted()
 			case record.GetKind() == wire.KindWorker:
 				workerRecords = append(workerRecords, record)
 			case record.GetKind() == publisher.KindJob:
@@ -61,7 +64,7 @@ func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 		}
 	}
 	t.Workloads.InheritReplicas(recordsWithReplicas)
-	if len(workerRecords) > 0 {
+	if listsWorkers {
 		t.Workloads.InheritWorkers(workerRecords)
 	}
 	if len(functionByHost) > 0 {

@@ -38,6 +38,9 @@ func (t *leaderTerm) updateRecordsWithoutWorkload(
 			records = append(records, record)
 		}
 	}
+	if record := t.Publisher.SetWorkersUnknown(now, workloads.WorkersUnknown); record != nil {
+		records = append(records, record)
+	}
 	return records
 }
 

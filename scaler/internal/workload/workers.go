@@ -11,6 +11,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// ExpectWorkers marks the functions of workers as unknown until UpdateWorkers or InheritWorkers is called.
+func (s *Set) ExpectWorkers() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.workersUnknown = true
+	s.invalidateSnapshot()
+}
+
 // UpdateWorkers applies the queue's list of the functions that are served by workers: processes that connect
 // to an edge themselves. A partial list holds only the changes. No orchestrator knows these functions, and no
 // scaler scales them.
@@ -34,6 +42,8 @@ func (s *Set) ConnectedWorkerCount() (count int) {
 
 // applyWorkerList applies a list and reports whether anything has changed. The caller holds mu.
 func (s *Set) applyWorkerList(list *wire.WatchWorkersResponse) (changed bool) {
+	changed = s.workersUnknown
+	s.workersUnknown = false
 	if s.workerFunctions == nil {
 		s.workerFunctions = map[string]*Function{}
 	}

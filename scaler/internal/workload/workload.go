@@ -91,6 +91,7 @@ type Snapshot struct {
 	Functions       map[string]*Function // by name; see takesPrecedence for duplicates
 	ComponentAlive  map[string]bool      // whether each of SlimFaas' own processes is alive
 	Synced          bool                 // a complete listing has been received
+	WorkersUnknown  bool                 // functions of workers may be missing; see ExpectWorkers
 	WatchConnected  bool                 // the orchestrator is being watched now
 	WatchGeneration int                  // how many times the watch has connected
 	GroupMembers    []string             // the sorted names of the functions in exclusive groups
@@ -121,6 +122,7 @@ type Set struct {
 	byKey               map[string]*Function
 	deleted             map[string]*Function // see Snapshot.Deleted
 	workerFunctions     map[string]*Function // functions with connected workers, by name; nil until first reported
+	workersUnknown      bool
 	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
 	disconnected        disconnectedFunctions
 	componentAlive      map[string]bool
@@ -186,7 +188,7 @@ func (s *Set) InheritHosts(owners map[string]string) {
 func (s *Set) buildSnapshot() *Snapshot {
 	snapshot := &Snapshot{
 		Functions: make(map[string]*Function, len(s.byKey)), ComponentAlive: maps.Clone(s.componentAlive), Synced: s.synced,
-		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration,
+		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration, WorkersUnknown: s.workersUnknown,
 		pauses: s.pauses, Deleted: s.deletedFunctions(), nameByAlias: map[string]string{},
 	}
 	for _, fn := range s.byKey {

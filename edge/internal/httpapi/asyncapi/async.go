@@ -369,7 +369,7 @@ func (a Routes) checkCallAccess(
 		return true
 	case a.api.AwaitAddress(r, info):
 		return a.checkCallAccess(w, r, info, action, call)
-	case !exists && !a.api.FunctionTableSynced():
+	case !exists && !a.api.KnowsAllFunctions():
 		httpapi.RefuseFunctionTableNotSynced(w)
 	default:
 		httpapi.RefuseAccess(w, action, decision)
