@@ -16,7 +16,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func functionNotFound() error {
+func (r *request) functionNotFound() error {
+	if !r.Table.Synced() {
+		return refuse(api.Unavailable("the queue does not know the functions yet. Retry the request, and check that a " +
+			"scaler is running."))
+	}
 	return refuse(problem.FromCode(wire.Code_CODE_NOT_FOUND,
 		"This function or its subscription does not exist, or the caller may not access it. GET "+
 			"/data/streams/{stream}/functions lists the subscriptions."))
@@ -91,7 +95,7 @@ func (r *request) findSubscription() (sub api.Subscription, info stream.Info, er
 				return nil
 			}
 		}
-		return functionNotFound()
+		return r.functionNotFound()
 	})
 	return sub, info, err
 }
@@ -113,7 +117,7 @@ func (r *request) subscribe(ctx context.Context) (any, error) {
 	name := string(r.GetItem())
 	entry, ok := r.Table.Get(name)
 	if !ok || !r.seesFunction(name) {
-		return nil, functionNotFound()
+		return nil, r.functionNotFound()
 	}
 	if reason := checkManualSubscription(entry, info); reason != "" {
 		return nil, refuse(problem.FromCode(wire.Code_CODE_CONFLICT, "Nothing was changed: "+reason+"."))
