@@ -191,9 +191,13 @@ func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 		slices.Contains(r.EdgeHostNames, name) {
 		return false
 	}
-	// Sidecar proxies connect from other loopback addresses, such as 127.0.0.6.
-	fromThisMachine := caller == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || caller == netip.IPv6Loopback()
-	return fromThisMachine || strings.HasPrefix(request.UserAgent, "Mozilla/")
+	return isLocalhost(caller) || strings.HasPrefix(request.UserAgent, "Mozilla/")
+}
+
+// isLocalhost reports whether addr is that of this machine's own processes. Sidecar proxies connect from other loopback
+// addresses, such as 127.0.0.6.
+func isLocalhost(addr netip.Addr) bool {
+	return addr == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || addr == netip.IPv6Loopback()
 }
 
 // IsEdgeHost reports whether a Host header names the edge itself. No function can claim such a name with the

@@ -14,9 +14,14 @@ import (
 func (p *Principal) OrderingKey(key string) (hash uint64, ok bool) {
 	kind := p.Kind()
 	scope := p.KeyHolder
-	if scope != "" { // the holder is the same from every address
+	switch {
+	case scope != "": // the holder is the same from every address
 		kind = wire.CallerKind_CALLER_KIND_KEY
-	} else if p.isTrustedReplica() {
+	case isLocalhost(p.Addr) && !p.isInternal && !p.fromWebPage:
+		// A local process passes for a replica only while one runs, so neither of the other scopes would last.
+		kind = wire.CallerKind_CALLER_KIND_OUTSIDE
+		scope = "localhost"
+	case p.isTrustedReplica():
 		scope, ok = p.directory.DataNamespaceOf(p.Addr)
 		if !ok {
 			return 0, false

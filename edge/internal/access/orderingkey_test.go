@@ -17,19 +17,25 @@ func (r replicaIn) DataNamespaceOf(netip.Addr) (string, bool) { return r.namespa
 
 func TestScopesOfOrderingKeys(t *testing.T) {
 	internal := Caller{isInternal: true}
+	localhost := netip.MustParseAddr("127.0.0.1")
 	seen := map[uint64]bool{0: true}
 	for i, scope := range [][]Principal{
-		{{}, {Caller: Caller{Addr: netip.MustParseAddr("192.0.2.1")}}},
-		{{Caller: internal}, {directory: replicaIn{}}},
+		{
+			{}, {Caller: Caller{Addr: netip.MustParseAddr("192.0.2.1")}},
+			{Caller: Caller{Addr: netip.MustParseAddr("127.0.0.6")}}, {Caller: Caller{Addr: localhost, fromWebPage: true}},
+		},
+		{{Caller: internal}, {directory: replicaIn{}}, {Caller: Caller{Addr: localhost, isInternal: true}}},
+		{{Caller: Caller{Addr: localhost}}, {Caller: Caller{Addr: localhost}, directory: replicaIn{}}},
 		{{directory: replicaIn{namespace: "a"}}, {Caller: internal, directory: replicaIn{namespace: "a"}}},
 		{{directory: replicaIn{namespace: "b"}}},
 		{{KeyHolder: "a"}, {Caller: internal, KeyHolder: "a"}},
 		{{KeyHolder: "b"}},
 	} {
 		first, _ := scope[0].OrderingKey("k")
-		last, _ := scope[len(scope)-1].OrderingKey("k")
-		if seen[first] || first != last {
-			t.Errorf("scope %d has the keys %x and %x", i, first, last)
+		for _, p := range scope {
+			if hash, _ := p.OrderingKey("k"); seen[hash] || hash != first {
+				t.Errorf("scope %d has the keys %x and %x", i, first, hash)
+			}
 		}
 		seen[first] = true
 	}
