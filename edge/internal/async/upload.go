@@ -8,6 +8,7 @@ import (
 	"hash"
 	"hash/crc32"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -184,7 +185,7 @@ func (u *upload) sendParts(ctx context.Context, body Body) error {
 		data := make([]byte, wire.PartSize) // not reused, because the queue client retains it
 		body.SetReadTimeout(partReadTimeout)
 		n, err := readPart(data, body)
-		if cause := context.Cause(ctx); cause != nil {
+		if cause := context.Cause(ctx); cause != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			return cause // a part was refused during the read; that error came first
 		}
 		isLastPart := errors.Is(err, io.EOF)

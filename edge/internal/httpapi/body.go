@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -69,7 +70,8 @@ func RefuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 		refuseOverBudget(w)
 	case errors.Is(err, message.ErrCallerQuota):
 		RefuseOverQuota(w, "buffered requests")
-	case r.Context().Err() != nil:
+	// net/http also cancels the context when a read times out.
+	case r.Context().Err() != nil && !errors.Is(err, os.ErrDeadlineExceeded):
 		panic(http.ErrAbortHandler) // the caller has gone
 	default:
 		Refuse(w, validate.Refusal{

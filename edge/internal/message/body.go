@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
@@ -165,6 +166,7 @@ type BodyStream struct {
 	deadline   time.Time // set by SetReadTimeout; zero if there is none
 	startedAt  time.Time
 	bytesRead  int64
+	timedOut   bool
 }
 
 func newBodyStream(w http.ResponseWriter, r *http.Request, maxBytes int64) *BodyStream {
@@ -194,6 +196,7 @@ func (s *BodyStream) Read(p []byte) (int, error) {
 	}
 	_ = s.controller.SetReadDeadline(deadline)
 	n, err := s.source.Read(p)
+	s.timedOut = errors.Is(err, os.ErrDeadlineExceeded)
 	if s.request.ProtoMajor == 2 {
 		s.ClearReadDeadline() // over HTTP/2 it would end the body even between two reads
 	}
@@ -218,17 +221,19 @@ func (s *BodyStream) closeAfterResponse(err error) error {
 // CloseConnAfterResponse calls SkipRestOfBody. The body stays readable until the response is sent.
 func (s *BodyStream) CloseConnAfterResponse() { _ = s.closeAfterResponse(nil) }
 
-// ClearReadDeadline clears the read deadline, so that net/http can detect a disconnect of the caller again.
-func (s *BodyStream) ClearReadDeadline() { _ = s.controller.SetReadDeadline(time.Time{}) }
+// ClearReadDeadline clears the read deadline, so that net/http can detect a disconnect of the caller again. An expired
+// deadline stays, or net/http would wait for the rest of the body without a limit.
+func (s *BodyStream) ClearReadDeadline() {
+	if !s.timedOut {
+		_ = s.controller.SetReadDeadline(time.Time{}) // test writers may not support deadlines
+	}
+}
 
 func readAllWithinBudget(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Reservation) ([]byte, error) {
-	controller := http.NewResponseController(w)
-	// Clear the deadline, so that net/http can detect a disconnect again. Test writers may not support
-	// deadlines.
-	defer func() { _ = controller.SetReadDeadline(time.Time{}) }()
-	source := http.MaxBytesReader(w, r.Body, maxBytes)
+	stream := newBodyStream(w, r, maxBytes)
+	defer stream.ClearReadDeadline()
 	var body []byte
-	for startedAt := time.Now(); ; {
+	for {
 		if len(body) == cap(body) {
 			growBy := int64(bufferGrowthBytes)
 			if r.ContentLength > 0 { // one spare byte for the read that returns io.EOF
@@ -239,17 +244,13 @@ func readAllWithinBudget(w http.ResponseWriter, r *http.Request, maxBytes int64,
 			}
 			body = append(make([]byte, 0, int64(cap(body))+growBy), body...)
 		}
-		_ = controller.SetReadDeadline(bodyrate.Deadline(startedAt, time.Now(), int64(len(body)), bodyIdleTimeout))
-		n, err := source.Read(body[len(body):cap(body)])
+		n, err := stream.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
-		var tooLarge *http.MaxBytesError
 		switch {
 		case errors.Is(err, io.EOF):
 			return body, nil
-		case errors.As(err, &tooLarge):
-			return nil, ErrTooLarge
 		case err != nil:
-			return nil, fmt.Errorf("reading the request body: %w", err)
+			return nil, err
 		}
 	}
 }
