@@ -246,7 +246,7 @@ func (e *Edge) download(ctx context.Context, c *cobra.Command, id, path string) 
 		indicator.StartTransfer(resp.ContentLength)
 		out = io.MultiWriter(out, indicator)
 	}
-	if _, err := io.Copy(out, resp.Body); err != nil {
+	if _, err := io.Copy(sanitizeForTerminal(out), resp.Body); err != nil {
 		return fmt.Errorf("the download was interrupted: %w", err)
 	}
 	return nil

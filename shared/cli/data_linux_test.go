@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"io"
@@ -55,6 +56,31 @@ func TestDataTransfersShowProgressOnTerminal(t *testing.T) {
 		streams := program.Terminal{In: strings.NewReader(""), Out: file, Err: terminal}
 		if err := cli.Run(t.Context(), cli.New("slimfaas", "", connect), args, streams); err != nil {
 			t.Errorf("%v: %v", args, err)
+		}
+	}
+}
+
+func TestStoredContentCannotControlTheTerminal(t *testing.T) {
+	t.Parallel()
+	const content = "a\x1b]0;title\ab\x1b[2Jc."
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, content)
+	}))
+	defer server.Close()
+	connect := func(context.Context) (*cli.Edge, error) { return cli.NewEdge(server.URL, "", nil) }
+	for _, args := range [][]string{{"streams", "show", "orders", "1"}, {"data", "get", "report", "--file"}} {
+		screen, terminal := testkit.OpenPTY(t, 80)
+		var piped bytes.Buffer
+		for _, out := range []io.Writer{terminal, &piped} {
+			streams := program.Terminal{In: strings.NewReader(""), Out: out, Err: io.Discard}
+			if err := cli.Run(t.Context(), cli.New("slimfaas", "", connect), args, streams); err != nil {
+				t.Fatalf("%v: %v", args, err)
+			}
+		}
+		_ = screen.SetReadDeadline(time.Now().Add(testkit.Deadline))
+		shown, err := bufio.NewReader(screen).ReadString('.')
+		if err != nil || shown != "abc." || piped.String() != content {
+			t.Errorf("%v: the terminal got %q, and the pipe %q: %v", args, shown, piped.String(), err)
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
 // style holds the ANSI SGR (select graphic rendition) parameters for a line. The empty style is plain text.
@@ -40,6 +42,15 @@ const (
 func asTerminal(stream any) (*os.File, bool) {
 	file, ok := stream.(*os.File)
 	return file, ok && term.IsTerminal(int(file.Fd()))
+}
+
+// sanitizeForTerminal returns a writer for content that others have stored. A terminal gets it without control
+// characters, and a file or pipe gets it unchanged.
+func sanitizeForTerminal(out io.Writer) io.Writer {
+	if _, isTerminal := asTerminal(out); isTerminal {
+		return &printable.Writer{W: out}
+	}
+	return out
 }
 
 // screen draws a full-screen display in a terminal.

@@ -79,7 +79,7 @@ func (e *Edge) printMessageBody(ctx context.Context, out io.Writer, stream, id s
 	if err := checkResponse(resp); err != nil {
 		return err
 	}
-	if _, err := io.Copy(out, resp.Body); err != nil {
+	if _, err := io.Copy(sanitizeForTerminal(out), resp.Body); err != nil {
 		return fmt.Errorf("reading the message: %w", err)
 	}
 	return nil
