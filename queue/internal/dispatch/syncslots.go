@@ -1,6 +1,9 @@
 package dispatch
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch/slots"
@@ -20,6 +23,8 @@ const (
 // poolKey identifies a pool of a function. replica is a replica's name, and instance tells apart successive
 // processes with that name. If both are empty, the pool belongs to the whole function.
 type poolKey struct{ replica, instance string }
+
+func functionPoolLast(a, b poolKey) int { return cmp.Compare(b.replica, a.replica) }
 
 // syncSlots tracks how many concurrent sync calls (requests whose caller waits for the response) each edge
 // may make to functions that have a concurrency limit. An edge is a reverse proxy instance, and its session
@@ -178,17 +183,24 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		if !isInTable || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots
 		}
-		for key, pool := range pools {
+		var replicaPools []*slots.Pool
+		for _, key := range slices.SortedFunc(maps.Keys(pools), functionPoolLast) {
+			pool := pools[key]
 			limit := f.Spec.NumberParallelRequestPerPodSync
+			var related slots.Related
 			if key.replica == "" {
 				limit = f.Spec.NumberParallelRequestSync
+				related.Replicas = replicaPools
+			} else if f.Spec.NumberParallelRequestSync > 0 {
+				related.Function = pools[poolKey{}]
+				replicaPools = append(replicaPools, pool)
 			}
 			if limit <= 0 {
 				continue // the limit was removed, or an edge learned of a new limit before this node did
 			}
 			// Plan divides the limit fairly among the edges, and returns a grant for each edge whose number
 			// of slots changes.
-			grants, rotateAt := pool.Plan(uint32(limit), now, a.syncSlots.version)
+			grants, rotateAt := pool.Plan(uint32(limit), now, a.syncSlots.version, related)
 			for _, grant := range grants {
 				assignment := assignmentsBySession[grant.Session]
 				if assignment == nil {

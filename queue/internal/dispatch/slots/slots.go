@@ -16,16 +16,12 @@ import (
 	"time"
 )
 
-// RotationInterval is how often the slots rotate when there are fewer slots than edges that want one. Each
-// rotation moves the window of holders by one edge, so with n slots to rotate, an edge's turn lasts n
-// intervals.
-const RotationInterval = 250 * time.Millisecond
-
 // Pool tracks how one concurrency limit, of a function or of a replica, is divided among edge sessions. The
 // zero value is an empty pool.
 type Pool struct {
 	// shares is keyed by session ID.
-	shares map[uint64]*share
+	shares     map[uint64]*share
+	lastTicket uint64
 }
 
 // share is the state of one session in a Pool.
@@ -34,6 +30,9 @@ type share struct {
 	reserved uint32 // slots that it may still be using; at least granted
 	wanted   uint32 // slots that it could use now
 	version  uint64 // version of the grant message that set granted; 0 if granted came from a report
+
+	ticket     uint64 // its place in the line, while it waits for a slot
+	turnEndsAt time.Time
 }
 
 // RecordReport records a session's report. held is the number of slots that the edge has not given up,
@@ -47,6 +46,10 @@ func (p *Pool) RecordReport(session uint64, held, wanted uint32, appliedVersion 
 	if s == nil {
 		s = &share{}
 		p.shares[session] = s
+	}
+	if !s.isWaiting() {
+		p.lastTicket++
+		s.ticket = p.lastTicket
 	}
 	s.wanted = wanted
 	if appliedVersion < s.version {
@@ -86,19 +89,41 @@ type Grant struct {
 }
 
 // Plan divides limit among the sessions by max-min fairness, and returns a Grant for each session whose share
-// changes. Slots that no other session wants stay where they are.
+// changes. Slots that no other session wants stay where they are. If there are fewer slots than sessions that want
+// one, the sessions take turns.
 //
 // version is an increasing number that the caller sends with the grants. Edges echo it in their reports, so
 // that RecordReport can recognize an outdated report. nextPlanAt is when Plan must be called again even if no
 // report arrives, or zero if that is not necessary.
-func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant, nextPlanAt time.Time) {
+func (p *Pool) Plan(
+	limit uint32, now time.Time, version uint64, related Related,
+) (grants []Grant, nextPlanAt time.Time) {
 	sessionIDs := slices.Sorted(maps.Keys(p.shares))
-	targets, nextPlanAt := p.fairShares(sessionIDs, limit, now)
 	previouslyGranted := make([]uint32, len(sessionIDs))
+	for i, id := range sessionIDs {
+		previouslyGranted[i] = p.shares[id].granted
+	}
+	p.serveWaiting(limit, now, related)
+	if p.isScarce(limit) {
+		nextPlanAt = p.endTurns(limit, now, related)
+	} else {
+		p.rebalance(sessionIDs, limit)
+	}
+	for i, id := range sessionIDs {
+		if s := p.shares[id]; s.granted != previouslyGranted[i] {
+			s.version = version
+			grants = append(grants, Grant{id, s.granted})
+		}
+	}
+	return grants, nextPlanAt
+}
+
+// rebalance moves the sessions towards their fair shares.
+func (p *Pool) rebalance(sessionIDs []uint64, limit uint32) {
+	targets := p.fairShares(sessionIDs, limit)
 	totalReserved, totalGranted, totalDeficit := int64(0), int64(0), int64(0)
 	for i, id := range sessionIDs {
 		s := p.shares[id]
-		previouslyGranted[i] = s.granted
 		totalReserved += int64(s.reserved)
 		totalGranted += int64(s.granted)
 		totalDeficit += max(0, int64(targets[i])-int64(s.granted))
@@ -142,19 +167,11 @@ func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant
 		p.shares[sessionIDs[i]].granted -= uint32(surplus)
 		toReclaim -= surplus
 	}
-	for i, id := range sessionIDs {
-		if s := p.shares[id]; s.granted != previouslyGranted[i] {
-			s.version = version
-			grants = append(grants, Grant{id, s.granted})
-		}
-	}
-	return grants, nextPlanAt
 }
 
-// fairShares returns the max-min fair share of each session. If there are fewer slots than sessions that want
-// one, the slots rotate, and nextPlanAt is the time of the next rotation.
-func (p *Pool) fairShares(sessionIDs []uint64, limit uint32, now time.Time) (targets []uint32, nextPlanAt time.Time) {
-	targets = make([]uint32, len(sessionIDs))
+// fairShares returns the max-min fair share of each session.
+func (p *Pool) fairShares(sessionIDs []uint64, limit uint32) []uint32 {
+	targets := make([]uint32, len(sessionIDs))
 	byWanted := make([]int, 0, len(sessionIDs))
 	for i, id := range sessionIDs {
 		if p.shares[id].wanted > 0 {
@@ -177,25 +194,18 @@ func (p *Pool) fairShares(sessionIDs []uint64, limit uint32, now time.Time) (tar
 		unsatisfied := slices.Clone(byWanted[n:])
 		slices.Sort(unsatisfied)
 		remainder := int(remaining) - int(evenShare)*len(unsatisfied)
-		// first is the position in unsatisfied of the first session that gets a leftover slot.
-		first := 0
-		if evenShare == 0 && remainder > 0 {
-			rotation := now.UnixNano() / int64(RotationInterval)
-			first = int(rotation % int64(len(unsatisfied)))
-			nextPlanAt = time.Unix(0, (rotation+1)*int64(RotationInterval))
-		}
-		for k := range unsatisfied {
-			targets[unsatisfied[(first+k)%len(unsatisfied)]] = evenShare
+		for k, session := range unsatisfied {
+			targets[session] = evenShare
 			if k < remainder {
-				targets[unsatisfied[(first+k)%len(unsatisfied)]]++
+				targets[session]++
 			}
 		}
 		break
 	}
-	return targets, nextPlanAt
+	return targets
 }
 
-// ReservedSlots returns the number of slots that may be in use. It is meant for tests and metrics.
+// ReservedSlots returns the number of slots that may be in use.
 func (p *Pool) ReservedSlots() (reserved uint64) {
 	for _, s := range p.shares {
 		reserved += uint64(s.reserved)

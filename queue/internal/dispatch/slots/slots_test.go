@@ -8,8 +8,6 @@ import (
 	"time"
 )
 
-// rotationStart is a time at the start of a rotation interval. Slots that cannot be divided evenly move on to
-// other edges once per interval.
 var rotationStart = time.Unix(1_800_000_000, 0)
 
 // formatGrants formats grants as "session:slots " pairs, sorted by session. A session identifies an edge, and
@@ -58,11 +56,11 @@ func TestPlanDividesSlotsFairly(t *testing.T) {
 				p.ResetShare(s.session, s.held, s.wanted)
 			}
 			// The last argument is the version of the resulting grants, which edges echo in their reports.
-			grants, _ := p.Plan(tt.limit, rotationStart, 1)
+			grants, _ := p.Plan(tt.limit, rotationStart, 1, Related{})
 			if got := formatGrants(grants); got != tt.want {
 				t.Errorf("grants %q, want %q", got, tt.want)
 			}
-			if secondPlan, _ := p.Plan(tt.limit, rotationStart, 2); len(secondPlan) > 0 {
+			if secondPlan, _ := p.Plan(tt.limit, rotationStart, 2, Related{}); len(secondPlan) > 0 {
 				t.Errorf("a second plan without new reports changed grants: %q", formatGrants(secondPlan))
 			}
 		})
@@ -73,25 +71,25 @@ func TestPlanDividesSlotsFairly(t *testing.T) {
 func TestSingleSlotRotates(t *testing.T) {
 	t.Parallel()
 	var p Pool
-	// The arguments are ResetShare(session, held, wanted), Plan(limit, now, version) and
+	// The arguments are ResetShare(session, held, wanted), Plan(limit, now, version, related) and
 	// RecordReport(session, held, wanted, version of the last grant applied).
 	p.ResetShare(1, 0, 1)
 	p.ResetShare(2, 0, 1)
-	p.Plan(1, rotationStart, 1)
+	p.Plan(1, rotationStart, 1, Related{})
 	p.RecordReport(1, 1, 1, 1)
-	_, nextRotationAt := p.Plan(1, rotationStart, 2)
+	_, nextRotationAt := p.Plan(1, rotationStart, 2, Related{})
 	if nextRotationAt.Sub(rotationStart) != RotationInterval {
 		t.Fatalf("next rotation after %v, want %v", nextRotationAt.Sub(rotationStart), RotationInterval)
 	}
-	if grants, _ := p.Plan(1, nextRotationAt, 3); formatGrants(grants) != "1:0 " {
+	if grants, _ := p.Plan(1, nextRotationAt, 3, Related{}); formatGrants(grants) != "1:0 " {
 		t.Fatalf("at the next rotation: %q", formatGrants(grants))
 	}
 	p.RecordReport(1, 1, 1, 3) // its call is still running
-	if grants, _ := p.Plan(1, nextRotationAt, 4); len(grants) > 0 {
+	if grants, _ := p.Plan(1, nextRotationAt, 4, Related{}); len(grants) > 0 {
 		t.Fatalf("before the slot was released: %q", formatGrants(grants))
 	}
 	p.RecordReport(1, 0, 1, 3)
-	if grants, _ := p.Plan(1, nextRotationAt, 5); formatGrants(grants) != "2:1 " {
+	if grants, _ := p.Plan(1, nextRotationAt, 5, Related{}); formatGrants(grants) != "2:1 " {
 		t.Fatalf("after the slot was released: %q", formatGrants(grants))
 	}
 }
@@ -150,7 +148,7 @@ func (sim *simulation) plan() {
 		return // an edge that has not reported may hold slots
 	}
 	sim.lastGrantVersion++
-	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.lastGrantVersion)
+	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.lastGrantVersion, Related{})
 	for _, grant := range grants {
 		for _, e := range sim.edges {
 			// A grant to an edge that is reconnecting goes to its closed connection, and is lost.
