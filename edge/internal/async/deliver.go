@@ -84,6 +84,7 @@ type Deliverer struct {
 	transport         message.Transport
 	responseBudget    *message.Budget // memory for function responses, until the queue has stored them
 	attemptGoroutines sync.WaitGroup
+	sessionExpiry     sessionExpiry
 
 	acceptTimeoutContexts timeoutContextCache // for enqueue operations that may return the call's first attempt
 	mu                    sync.Mutex          // guards the fields below; never held across I/O
@@ -97,7 +98,7 @@ type Deliverer struct {
 	// resultsToResend holds the attempts whose result the leader could not record. They are resent with the
 	// next heartbeat.
 	resultsToResend []*attempt
-	rejections      []*wire.TryResult // unsent results for grants that were rejected, and so never held
+	rejections      []*wire.TryResult // unsent results for grants that were rejected, or are no longer held
 	session         uint64            // 0 until the first welcome
 	sessionOpened   chan struct{}     // closed by the first welcome
 	conn            *connection       // nil while disconnected
@@ -111,6 +112,7 @@ type Deliverer struct {
 type connection struct {
 	nodeName      string
 	stream        Stream
+	openedAt      time.Time     // before the hello was sent
 	wakeWriter    notify.Signal // wakes writeLoop
 	slotsVersion  atomic.Uint64 // version of the last applied assignment of sync call concurrency slots
 	listRequested bool          // guarded by Deliverer.mu; the leader wants the list of held attempts
@@ -278,6 +280,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 		}
 	}
 	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.NewSignal(), sentCapacity: d.capacityLocked()}
+	c.openedAt = time.Now()
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: d.opts.EdgeName, Incarnation: d.incarnation, Address: d.opts.Address, SupportsStreams: true,
 		// Held tells the leader which attempts this edge still has from earlier streams.
@@ -288,17 +291,22 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 }
 
 // handleWelcome records the session ID. A changed ID means that the queue has expired the old session and
-// reassigned its attempts, so they are dropped here.
+// reassigned its attempts, so they are dropped here. Their responses are still reported once, because a success
+// completes a call that waits for its retry.
 func (d *Deliverer) handleWelcome(c *connection, w *wire.Welcome) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.session != 0 && d.session != w.GetSession() {
 		d.opts.Log.Warn("queue session lost; dropping held attempts", "session", d.session, "held", len(d.heldAttempts))
+		d.rejections, d.unsentResults, d.resultsToResend = nil, nil, nil
 		for _, a := range d.heldAttempts {
+			if a.result.GetStatus() != 0 && !a.grant.GetKeepResult() {
+				d.rejectGrantLocked(a.result)
+			}
 			d.dropAttemptLocked(a)
 		}
-		d.rejections, d.unsentResults, d.resultsToResend = nil, nil, nil
 	}
+	d.sessionExpiry.renew(c.openedAt)
 	if d.session == 0 {
 		close(d.sessionOpened)
 	}
@@ -323,8 +331,16 @@ func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
 		if report := d.slotReport(c, heartbeatDue); report != nil {
 			messages = append(messages, report)
 		}
+		sentAt := time.Now()
 		if c.stream.SendBatch(messages) != nil {
 			return // the read loop reports the error
+		}
+		if d.sessionExpiry.hasLapsed() {
+			d.opts.Log.Warn("queue session not renewed in time; reconnecting", "node", c.nodeName)
+			return // the grants on this stream may be obsolete
+		}
+		if heartbeatDue {
+			d.sessionExpiry.renew(sentAt)
 		}
 		heartbeatDue, withList = false, false
 		select {

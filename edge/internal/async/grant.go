@@ -169,7 +169,7 @@ func (a *attempt) releaseResponseMemory() {
 	}
 }
 
-// rejectGrantLocked schedules result to be sent for a grant that was not admitted. d.mu must be held.
+// rejectGrantLocked schedules result to be sent for a grant that is not held. d.mu must be held.
 func (d *Deliverer) rejectGrantLocked(result *wire.TryResult) {
 	if len(d.rejections) < maxPendingRejections {
 		d.rejections = append(d.rejections, result)

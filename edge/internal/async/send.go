@@ -81,6 +81,10 @@ func (d *Deliverer) runAttempt(
 		result.Refused = true
 		return result
 	}
+	// In this order, because a new session cancels the old attempts before it renews the expiry.
+	if d.sessionExpiry.hasLapsed() || errors.Is(ctx.Err(), context.Canceled) {
+		return notAttemptedResult(a, "the edge's session with the queue has lapsed")
+	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extraHeaders := http.Header{
 		message.HeaderCallID: {a.id.ElementID()},
