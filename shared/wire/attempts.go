@@ -16,4 +16,6 @@ const (
 	StallFailing     = "failing"
 	StallNoResponse  = "no-response"
 	StallNoCallback  = "no-callback"
+	StallIsolation   = "isolation"
+	StallNoTable     = "no-table"
 )

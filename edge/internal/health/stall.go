@@ -58,6 +58,12 @@ func (f *Function) describeStall(duration time.Duration) Issue {
 	case wire.StallNoCallback:
 		cause = " Earlier calls are waiting for their callbacks."
 		remedy = `Send a callback after each 202, or set "WaitForCallback": false in DefaultAsync of SlimFaas/Configuration.`
+	case wire.StallIsolation:
+		cause = " A replica is reserved for the retry of a call that was lost in a crash."
+		remedy = "The other calls continue when that attempt has ended. " + remedy
+	case wire.StallNoTable:
+		cause = " The queue has not received the list of functions from a scaler."
+		remedy = "Run `slimfaas cluster` to see the scalers, and `slimfaas logs scaler` to see their errors."
 	case wire.StallNoEdge:
 		cause = " No edge is delivering the calls."
 		remedy = "Run `slimfaas cluster` to see the edges, and `slimfaas logs edge` to see their errors."

@@ -49,3 +49,12 @@ func TestAdviceForHangingCallsSkipsDrain(t *testing.T) {
 		t.Errorf("got %q", remedy)
 	}
 }
+
+func TestReservedReplicaIsNotReportedAsHanging(t *testing.T) {
+	t.Parallel()
+	f := Function{Name: "f", Stall: Stall{Cause: wire.StallIsolation}}
+	issue := f.describeStall(time.Minute)
+	if !strings.Contains(issue.Reason, "reserved") || strings.Contains(issue.Remedy, "restart") {
+		t.Errorf("got %+v", issue)
+	}
+}

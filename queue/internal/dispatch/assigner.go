@@ -29,7 +29,7 @@ const replicaSkipDuration = 200 * time.Millisecond
 // nothing blocks, and its owner does the locking.
 type assigner struct {
 	appliedIndex   uint64 // log index of the last change seen
-	tableSynced    bool   // nothing is granted until the function table has been complete once
+	tableSynced    bool   // grants, results and timeouts wait until the function table has been complete once
 	queues         map[string]*functionQueue
 	runnableQueues []*functionQueue // queues that may have a call to grant, in round-robin order
 	attempts       map[raftcmd.ID]*attempt
@@ -224,7 +224,11 @@ func (a *assigner) enqueue(q *functionQueue, c *fsm.Change, now time.Time) {
 		return
 	}
 	if c.Call.State == fsm.Delayed {
-		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), call})
+		dueAtMs := dueTimeMs(c.Call, now)
+		if interrupted := q.interruptedCalls[call.seq]; interrupted != nil && now.Before(interrupted.settledAt) {
+			dueAtMs = max(dueAtMs, interrupted.settledAt.UnixMilli())
+		}
+		q.delayedCalls.Push(delayedCall{dueAtMs, call})
 		a.promoteDueCalls(q, now)
 		return
 	}
@@ -240,6 +244,9 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	att := &attempt{
 		Call: c, functionQueue: q, spec: q.Spec, timeoutStartedAt: now, session: a.sessions[c.Session],
 		grantSent: isInitialLoad,
+	}
+	if !isInitialLoad {
+		att.startedAt = now
 	}
 	pending := a.pendingGrants[c.ID]
 	if pending != nil {
@@ -362,6 +369,7 @@ func (a *assigner) releaseSlot(att *attempt) {
 	if att.holdsSlot {
 		att.holdsSlot = false
 		att.functionQueue.releaseSlot(att.Replica, att.Seq)
+		att.functionQueue.uncountLongAttempt(att)
 		a.markRunnable(att.functionQueue)
 	}
 }
@@ -376,13 +384,17 @@ func (a *assigner) releaseEdgeLoad(att *attempt) {
 }
 
 // finishAttempt decides the outcome of an attempt and schedules its Finish for the next batch. It does
-// nothing if the outcome is already decided.
+// nothing if the attempt already has a result.
 //
 // The concurrency slot is released immediately, whether or not the proposal succeeds, because the attempt is
 // over. There are two exceptions: a call that awaits a callback keeps its slot, and a released call keeps it
 // until it is back at the head of its queue, so that no later call overtakes it.
 func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Time) {
-	if att.finishCommand != nil {
+	if att.finishCommand != nil || att.heldResult != nil {
+		return
+	}
+	if !a.tableSynced && result.outcome != wire.TryOutcome_TRY_OUTCOME_RELEASED {
+		att.heldResult = new(result)
 		return
 	}
 	f := att.decideFinish(a.observeResult(att, result, now), result, now)
@@ -410,9 +422,6 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 	}
 	isBusy := policy.isBusyResponse(result)
 	q := att.functionQueue
-	if result.outcome == wire.TryOutcome_TRY_OUTCOME_NO_ANSWER {
-		q.noteLostWithProcess(att)
-	}
 	if !isBusy {
 		if att.holdsSlot && result.outcome == wire.TryOutcome_TRY_OUTCOME_ANSWERED {
 			q.relaxThrottle(att)
@@ -493,6 +502,7 @@ func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
 	q.Function, q.missingSince = f, time.Time{}
 	q.rate.configure(f.Spec)
 	clear(q.skipReplicaUntil)
+	q.pruneDrops()
 	for name := range q.throttles {
 		if !q.isReplicaReady(name) { // a different replica may come back under the same name
 			delete(q.throttles, name)
@@ -518,12 +528,27 @@ func (a *assigner) fillMissingSpecs(q *functionQueue, spec *function.Specificati
 	}
 }
 
-// markTableSynced records that the function table is complete, which allows grants to be made.
+// markTableSynced records that the function table is complete, and catches up on what has waited for it.
 func (a *assigner) markTableSynced(now time.Time) {
+	if a.tableSynced {
+		return
+	}
 	a.tableSynced = true
 	// Divide the syncSlots of every function among the edges.
 	a.redistributeAllSlots(now)
-	for _, q := range a.queues {
-		a.markRunnable(q)
+	for name, q := range a.queues {
+		if f, isInTable := a.lookupFunction(name); isInTable {
+			a.setFunction(f, true, now) // the notification of its record may still be on its way
+		} else {
+			q.missingSince = now
+		}
+	}
+	for _, att := range a.attempts {
+		if result := att.heldResult; result != nil {
+			att.heldResult = nil
+			a.finishAttempt(att, *result, now)
+		} else {
+			a.setDeadline(att, att.timeoutStartedAt)
+		}
 	}
 }

@@ -24,6 +24,7 @@ type attempt struct {
 	// spec holds the function's settings at the time of the attempt. It is nil if the leader loaded the
 	// attempt before it knew the function.
 	spec             *function.Specification
+	startedAt        time.Time // zero if an earlier leader has granted the attempt
 	timeoutStartedAt time.Time // reset when the state or the leader changes, and when the grant is sent
 	deadline         time.Time
 	stopNotice       string // why SlimFaas has stopped its replica, or empty
@@ -39,6 +40,8 @@ type attempt struct {
 	// finishCommand is the Raft command that ends the attempt. It is set as soon as the outcome is known,
 	// before it is proposed, and is nil until then.
 	finishCommand *raftcmd.Finish
+	// heldResult waits for the first complete function table, whose settings decide the outcome.
+	heldResult *attemptResult
 }
 
 // abandonedResult returns the result of an attempt for which the leader stops waiting. The attempt counts only if its

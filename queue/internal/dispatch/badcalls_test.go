@@ -126,24 +126,10 @@ func TestUnsentAttemptsCountOnlyIfFunctionNeverListens(t *testing.T) {
 	}
 }
 
-func TestCancellingLostCallFreesItsReservedReplica(t *testing.T) {
-	t.Parallel()
-	fx, edge, ids := newSingleReplica(t, 5, 2)
-	fx.functions["f"].Spec.Configuration.DefaultAsync.TimeoutRetries = []int{0}
-	fx.report(edge, fx.awaitGrants(edge, 0)[0], noResponse(wire.ReasonConnectionClosed))
-	fx.advanceClock(time.Second, edge)
-	fx.acceptCall("f")
-	fx.proposeUntilIdle()
-	if len(fx.sendGrants(edge)) > 0 {
-		t.Fatal("a call started on the reserved replica")
-	}
-	fx.commit(raftcmd.Cancel{ID: ids[0]})
-	fx.awaitGrants(edge, 0)
-}
-
 func TestCallsThatAwaitedCallbacksOfCrashedProcessAreRetriedApart(t *testing.T) {
 	t.Parallel()
 	fx, edge, _ := newSingleReplica(t, 5, 3)
+	fx.setRetryDelays(0)
 	startProcess := func(instance string) {
 		f := fx.functions["f"]
 		f.Instances = map[string]string{"f-0": instance}

@@ -32,12 +32,12 @@ func (p retryPolicy) isBusyResponse(result attemptResult) bool {
 // isBusyStatus reports whether status means busy for a function without retry settings.
 func isBusyStatus(status uint32) bool { return retryPolicy{}.spec.IsBusy(int(status), false) }
 
-// asyncConfig returns the function's settings for async calls, or the zero value if they are unknown.
-func (p retryPolicy) asyncConfig() (c function.RetryConfiguration) {
-	if p.spec != nil {
-		c = p.spec.Configuration.DefaultAsync
+// asyncConfig returns the function's settings for async calls, or the defaults if it has been removed.
+func (p retryPolicy) asyncConfig() function.RetryConfiguration {
+	if p.spec == nil {
+		return function.Default().Configuration.DefaultAsync
 	}
-	return c
+	return p.spec.Configuration.DefaultAsync
 }
 
 // backoffAfter returns the next delay, which is the time waited so far, clamped to the bounds. The total wait

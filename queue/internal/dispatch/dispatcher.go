@@ -55,6 +55,8 @@ type RaftNode interface {
 	// Payload returns the stored request of the call with this sequence number.
 	Payload(seq uint64) ([]byte, error)
 	Term() uint64
+	// KindVersion returns the newest command version of a kind that every member can read, or 0.
+	KindVersion(kind string) uint8
 }
 
 // Table is this node's copy of the function table, the list of deployed functions with their settings and
@@ -373,36 +375,6 @@ func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err er
 		return false, ErrNotLeading
 	}
 	return d.assigner.renewSession(id, incarnation, time.Now()), nil
-}
-
-// CommandForCallback returns the command that finishes an attempt according to its callback, the request in
-// which a function that responded with 202 later reports success or failure. found is false if the call has
-// no attempt in progress for this function.
-func (d *Dispatcher) CommandForCallback(
-	id raftcmd.ID, function string, success bool,
-) (f raftcmd.Finish, found bool, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.assigner == nil {
-		return f, false, ErrNotLeading
-	}
-	f, found = d.assigner.commandForCallback(id, function, success, time.Now())
-	return f, found, nil
-}
-
-// CommandForWorkerResult returns the command for the status that a worker, a client that connects to an edge
-// to receive calls, has reported for a call. If an attempt is in progress, hasAttempt is true and the command
-// finishes that attempt. Otherwise only the command's Outcome is meaningful.
-func (d *Dispatcher) CommandForWorkerResult(
-	id raftcmd.ID, function string, status uint32,
-) (f raftcmd.Finish, hasAttempt bool, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.assigner == nil {
-		return f, false, ErrNotLeading
-	}
-	f, hasAttempt = d.assigner.finishForWorkerResult(id, function, status, time.Now())
-	return f, hasAttempt, nil
 }
 
 // Demand returns the demand of every function that has calls.

@@ -12,7 +12,8 @@ import (
 const maxRefusalsInPlace = 3
 
 // A due call waits in one of three lanes of its function's queue, so that one that has to wait for a special reason
-// does not hold up the others: refusedCalls after a busy response, lostCalls after a crash, and otherwise dueCalls.
+// does not hold up the others: refusedCalls after a busy response, lostCalls before an isolated attempt, and otherwise
+// dueCalls.
 type lane = priority.Heap[queuedCall]
 
 func (q *functionQueue) lanes() [3]*lane { return [3]*lane{&q.dueCalls, &q.refusedCalls, &q.lostCalls} }
@@ -48,7 +49,7 @@ func (q *functionQueue) pushDue(call queuedCall) {
 		q.refusedCalls.Push(call)
 		return
 	}
-	if q.wasLost(call.seq) {
+	if isIsolated, _ := q.needsIsolation(call.seq); isIsolated {
 		q.lostCalls.Push(call)
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -21,21 +22,47 @@ type fixture struct {
 	lastCallID   uint64
 	functions    map[string]Function
 	orderingKey  uint64 // of the calls that are accepted next
+	isTableLate  bool   // the leader does not know the functions yet
 }
 
 func newFixture(t testing.TB) *fixture {
-	fx := &fixture{t: t, machine: fsm.New(), now: time.UnixMilli(1_700_000_000_000), functions: map[string]Function{}}
+	fx := &fixture{
+		t: t, machine: fsm.New(worker.Kind), now: time.UnixMilli(1_700_000_000_000), functions: map[string]Function{},
+	}
 	fx.changeLeader()
 	return fx
 }
 
-// changeLeader rebuilds the assigner from the state machine and the function table, as a new leader does. The
-// true passed to newAssigner says that the function table is synced.
+// changeLeader rebuilds the assigner from the state machine and the function table, as a new leader does.
 func (fx *fixture) changeLeader() {
 	fx.assigner = newAssigner(fx.machine, fx.now, func(name string) (Function, bool) {
+		if fx.isTableLate {
+			return Function{Name: name}, false
+		}
 		f, ok := fx.functions[name]
 		return f, ok
-	}, true, Limits{}.withDefaults())
+	}, !fx.isTableLate, Limits{}.withDefaults())
+}
+
+// failOver changes the leader, and returns the edge's session with the new one.
+func (fx *fixture) failOver(edge *session) *session {
+	fx.changeLeader()
+	edge = fx.assigner.sessions[edge.ID]
+	fx.assigner.attachStream(edge, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: 100}}, "queue-1", fx.now)
+	return edge
+}
+
+func (fx *fixture) syncTable() {
+	fx.isTableLate = false
+	fx.assigner.markTableSynced(fx.now)
+}
+
+// callBack sends the callback for the call of an attempt.
+func (fx *fixture) callBack(att *attempt, success bool) {
+	report := CallbackReport(att.ID, att.Function, success)
+	if command, _ := fx.assigner.commandForReport(fx.machine, report, true, fx.now); command != nil {
+		fx.commit(command)
+	}
 }
 
 // setFunction puts a function into the function table, with its concurrency limits and ready replicas. Calls

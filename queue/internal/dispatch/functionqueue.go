@@ -51,6 +51,7 @@ type delayedCall struct {
 type functionQueue struct {
 	Function
 	callHistory
+	isolation
 	keys keyHistory
 	rate rateLimiter
 
@@ -74,11 +75,11 @@ type functionQueue struct {
 	skipReplicaUntil map[string]time.Time
 	throttles        map[string]*replicaThrottle // reduced limits of replicas that gave busy responses, by name
 
-	lostCallByReplica map[string]runningLostCall
-	retryLostAt       time.Time // lost calls wait until then
-	wasReached        bool      // the function is known to have accepted a connection
-	unreachableSince  time.Time // no attempt has found a replica listening since then; otherwise zero
-	stall             stall
+	lastDrops map[string]*droppedConnection // by replica
+
+	wasReached       bool      // the function is known to have accepted a connection
+	unreachableSince time.Time // no attempt has found a replica listening since then; otherwise zero
+	stall            stall
 
 	isRunnable            bool      // the queue is in assigner.runnableQueues, because it may have a call to start
 	countsChanged         bool      // counts have changed since they were last reported to the scalers
@@ -115,17 +116,18 @@ func newFunctionQueue(name string) *functionQueue {
 		Function:    Function{Name: name},
 		dueCalls:    priority.New(acceptedBefore),
 		lostCalls:   priority.New(acceptedBefore),
-		callHistory: callHistory{refusals: map[uint64]refusal{}, attemptsOfLostCalls: map[uint64]uint32{}},
+		callHistory: callHistory{refusals: map[uint64]refusal{}, interruptedCalls: map[uint64]*interruptedCall{}},
+		isolation:   isolation{isolatedAttempts: map[string][]isolatedAttempt{}, longAttempts: map[string]longAttempts{}},
 		delayedCalls: priority.New(func(a, b delayedCall) bool {
 			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
 		}),
-		keys:              keyHistory{unblockedAtMs: map[uint64]int64{}, retries: map[uint64]retryingHolder{}},
-		cancelledSeqs:     map[uint64]struct{}{},
-		slotsByReplica:    map[string]int{},
-		skipReplicaUntil:  map[string]time.Time{},
-		throttles:         map[string]*replicaThrottle{},
-		refusedPositions:  map[uint64]refusedPosition{},
-		lostCallByReplica: map[string]runningLostCall{},
+		keys:             keyHistory{unblockedAtMs: map[uint64]int64{}, retries: map[uint64]retryingHolder{}},
+		cancelledSeqs:    map[uint64]struct{}{},
+		slotsByReplica:   map[string]int{},
+		skipReplicaUntil: map[string]time.Time{},
+		throttles:        map[string]*replicaThrottle{},
+		refusedPositions: map[uint64]refusedPosition{},
+		lastDrops:        map[string]*droppedConnection{},
 	}
 	q.refusedCalls = priority.New(q.refusedBefore)
 	return q
@@ -193,9 +195,7 @@ func (q *functionQueue) acquireSlot(replica string, seq uint64) {
 	if throttle := q.throttles[replica]; throttle != nil {
 		throttle.onAttempt(seq, q.slotsByReplica[replica])
 	}
-	if q.wasLost(seq) {
-		q.lostCallByReplica[replica] = runningLostCall{seq: seq, isAlone: q.mustRunAlone(seq)}
-	}
+	q.beginIsolation(replica, seq)
 }
 
 func (q *functionQueue) releaseSlot(replica string, seq uint64) {
@@ -203,10 +203,9 @@ func (q *functionQueue) releaseSlot(replica string, seq uint64) {
 	q.slotsByReplica[replica]--
 	if q.slotsByReplica[replica] <= 0 {
 		delete(q.slotsByReplica, replica)
+		delete(q.longAttempts, replica)
 	}
-	if lost, ok := q.lostCallByReplica[replica]; ok && lost.seq == seq {
-		delete(q.lostCallByReplica, replica)
-	}
+	q.endIsolation(replica, seq)
 }
 
 // pruneSkippedReplicas removes expired entries from skipReplicaUntil.

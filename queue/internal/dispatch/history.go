@@ -9,8 +9,8 @@ import (
 type callHistory struct {
 	refusals            map[uint64]refusal // the calls whose last attempt got a busy response
 	refusalCount        uint64
-	refusalCountAtPause uint64            // when Retry-After last paused a replica
-	attemptsOfLostCalls map[uint64]uint32 // the number of attempts that have ended
+	refusalCountAtPause uint64 // when Retry-After last paused a replica
+	interruptedCalls    map[uint64]*interruptedCall
 }
 
 // refusal is the latest busy response to a call.
@@ -26,24 +26,28 @@ func (h *callHistory) addRefusal(seq uint64) {
 
 // updateHistory follows the new state of a call.
 func (q *functionQueue) updateHistory(c *fsm.Call, isInitialLoad bool) {
-	if isInitialLoad && (c.LastStatus != 0 || indicatesCrash(c.LastError)) {
+	if isInitialLoad && (c.LastStatus != 0 || isDroppedConnection(c.LastError)) {
 		q.wasReached = true
 	}
+	// A new leader cannot tell whether other calls were lost with this one.
+	assumesCrash := isInitialLoad && isDroppedConnection(c.LastError)
 	switch c.State {
 	case fsm.Queued, fsm.AwaitingCallback:
 	case fsm.Running:
-		if isInitialLoad && c.Attempts > 1 && indicatesCrash(c.LastError) {
-			q.attemptsOfLostCalls[c.Seq] = c.Attempts - 1
+		if assumesCrash && c.Attempts > 1 {
+			q.trackInterruption(c).wasInCrash = true
 		}
 	case fsm.Delayed:
-		if q.wasLost(c.Seq) || indicatesCrash(c.LastError) {
-			q.attemptsOfLostCalls[c.Seq] = c.Attempts
+		if assumesCrash {
+			q.trackInterruption(c).wasInCrash = true
+		} else if q.interruptedCalls[c.Seq] != nil {
+			q.trackInterruption(c)
 		}
 		if isInitialLoad && isBusyStatus(c.LastStatus) {
 			q.addRefusal(c.Seq)
 		}
 	default:
 		delete(q.refusals, c.Seq)
-		delete(q.attemptsOfLostCalls, c.Seq)
+		delete(q.interruptedCalls, c.Seq)
 	}
 }

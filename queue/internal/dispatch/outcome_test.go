@@ -136,8 +136,8 @@ func TestDecideOutcome(t *testing.T) {
 			attempts: 1, maxAttempts: 3, result: responded(200), wantOutcome: raftcmd.OutcomeSucceeded, wantStatus: 200,
 		},
 		"unknown function, 500": {
-			attempts: 1, maxAttempts: 3, result: responded(500), wantOutcome: raftcmd.OutcomeDead, wantStatus: 500,
-			wantError: "status 500 is not retried",
+			attempts: 1, maxAttempts: 3, result: responded(500), wantOutcome: raftcmd.OutcomeRetry, wantStatus: 500,
+			wantNextAttemptMs: now, wantError: "status 500",
 		},
 		"unknown function, no response": {
 			attempts: 1, maxAttempts: 3, result: noResponseResult("x"), wantOutcome: raftcmd.OutcomeRetry,

@@ -12,7 +12,7 @@ func (q *functionQueue) takeNext(now time.Time) (call queuedCall, replica string
 			return queuedCall{}, "", false
 		}
 		call = q.pop(l)
-		if l != &q.refusedCalls || !q.wasLost(call.seq) {
+		if isIsolated, _ := q.needsIsolation(call.seq); !isIsolated || l == &q.lostCalls {
 			return call, replica, true
 		}
 		q.lostCalls.Push(call) // its turn has come, but the rules for lost calls apply as well
@@ -21,14 +21,10 @@ func (q *functionQueue) takeNext(now time.Time) (call queuedCall, replica string
 
 // pickLane returns the lane whose first call is to start next, and the replica for it, or nil.
 func (q *functionQueue) pickLane(now time.Time) (*lane, string) {
-	var reserved string // gets no calls, so that it becomes free for a last attempt
-	if lost, ok := q.peek(&q.lostCalls); ok && !now.Before(q.retryLostAt) {
-		replica, ok := q.pickReplica(now, q.runsLostCall)
-		if ok && (q.slotsByReplica[replica] == 0 || !q.mustRunAlone(lost.seq)) {
-			return &q.lostCalls, replica
-		}
-		reserved = replica
+	if replica, ok := q.pickReplicaForLostCall(now); ok {
+		return &q.lostCalls, replica
 	}
+	reserved := q.reservedReplica
 	next, hasNext := q.peek(&q.dueCalls)
 	if refused, ok := q.peek(&q.refusedCalls); ok && (!hasNext || q.refusedPositions[refused.seq].afterSeq < next.seq) {
 		replica, ok := q.pickReplica(now, func(name string) bool {
@@ -62,7 +58,7 @@ func (q *functionQueue) pickReplica(now time.Time, isExcluded func(name string) 
 		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
 			continue
 		}
-		if !q.throttles[name].admits(usedSlots, now) || q.lostCallByReplica[name].isAlone {
+		if !q.throttles[name].admits(usedSlots, now) || q.runsLastAttempt(name) {
 			continue
 		}
 		if isExcluded == nil || !isExcluded(name) {
@@ -80,7 +76,10 @@ func (q *functionQueue) nextReplicaUsableAt(now time.Time) (retryAt time.Time) {
 			retryAt = usableAt
 		}
 	}
-	consider(q.retryLostAt)
+	consider(q.reservedUntil)
+	for _, drop := range q.lastDrops {
+		consider(drop.at.Add(crashSettleTime))
+	}
 	for _, usableAt := range q.skipReplicaUntil {
 		consider(usableAt)
 	}

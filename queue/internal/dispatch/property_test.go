@@ -103,9 +103,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 					sentAttempt := sentAttempts[random.IntN(len(sentAttempts))]
 					// The function reports success or failure in a callback, as it does after responding with
 					// 202.
-					if f, ok := fx.assigner.commandForCallback(sentAttempt.ID, sentAttempt.Function, random.IntN(2) == 0, fx.now); ok {
-						fx.commit(f)
-					}
+					fx.callBack(sentAttempt, random.IntN(2) == 0)
 				}
 			case 9:
 				b := fx.assigner.nextBatch(fx.now)

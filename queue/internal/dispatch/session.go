@@ -230,33 +230,11 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much
 	}
-	if att.finishCommand == nil {
-		result = att.functionQueue.observeConnection(att.Replica, result, now)
+	if att.finishCommand == nil && att.heldResult == nil {
+		result = att.functionQueue.observeConnection(att, result, now)
 	}
 	a.finishAttempt(att, result, now)
 	return false
-}
-
-// commandForCallback builds, but does not propose, the command that finishes an attempt according to its
-// callback. The second result is false if the call has no attempt in progress for this function.
-//
-// A callback is the request in which a function that responded with 202 later reports success or failure. It
-// may reach the queue before the edge has reported the 202.
-func (a *assigner) commandForCallback(
-	id raftcmd.ID, function string, success bool, now time.Time,
-) (raftcmd.Finish, bool) {
-	att := a.attempts[id]
-	if att == nil || att.Function != function {
-		return raftcmd.Finish{}, false
-	}
-	result := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, fromCallback: true}
-	if success {
-		result.status = statusCallbackOK
-	}
-	f := att.decideFinish(a.retryPolicyFor(att), result, now)
-	att.functionQueue.stall.noteSetback(att, &f, result, now)
-	f.ID, f.Fence = att.ID, att.Fence
-	return f, true
 }
 
 // tryBeginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the

@@ -23,10 +23,16 @@ const (
 	crashesReplica
 	neverResponds
 	alwaysBusy
+	dropsConnection // but the replica keeps running
+	callsBack
+	// These succeed from their second attempt.
+	failsOnce
+	callsBackWithError
+	callsBackLate
 )
 
-// Healthy calls all succeed among bad ones, for random mixes, limits and timings, and across changes of the leader.
-// Each subtest is named after its seed.
+// Healthy calls all succeed among bad ones, for random mixes, limits and timings, and across changes of the leader,
+// whose function table may be late. Each subtest is named after its seed.
 func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
 	testkit.SkipUnderRace(t) // CPU-heavy, and each simulation has one goroutine
 	t.Parallel()
@@ -36,15 +42,19 @@ func TestSimulatedBadCallsHarmNoOthers(t *testing.T) {
 		seeds = 10
 	}
 	if os.Getenv("SLIMFAAS_FULL") == "1" {
-		seeds = 500
+		seeds = 1000
 		maxHealthy = 10_000
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := newSimulation(t, seed)
+			s.scheduleFailovers()
 			s.submit(succeeds, 1+s.IntN(maxHealthy))
-			for _, behavior := range []callBehavior{crashesReplica, neverResponds, alwaysBusy} {
+			for _, behavior := range []callBehavior{
+				crashesReplica, neverResponds, alwaysBusy, dropsConnection, callsBack, failsOnce, callsBackWithError,
+				callsBackLate,
+			} {
 				s.submit(behavior, s.IntN(11))
 			}
 			s.run()
@@ -69,13 +79,39 @@ func TestSimulatedOrderAndRate(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := newSimulation(t, seed)
+			s.scheduleFailovers()
 			s.keyCount = s.Uint64N(20)
 			s.setRateLimit([]function.RateLimit{"", "50/1s", "100/1m", "1/10s"}[s.IntN(4)])
 			s.submit(succeeds, 1+s.IntN(300))
-			s.submit(crashesReplica, s.IntN(11))
-			s.submit(neverResponds, s.IntN(11))
+			for _, behavior := range []callBehavior{crashesReplica, neverResponds, dropsConnection, failsOnce, callsBackLate} {
+				s.submit(behavior, s.IntN(11))
+			}
 			s.run()
 			s.checkInvariants(seed)
+			s.checkFinalStates()
+		})
+	}
+}
+
+// While no replica crashes, no call waits beside a free slot, whatever the others do.
+func TestSimulatedFailuresDelayNoOthers(t *testing.T) {
+	t.Parallel()
+	seeds := uint64(10)
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		seeds = 1000
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := newSimulation(t, seed)
+			s.maxWait = 0
+			s.arrivalPeriod = 30 * time.Second
+			s.submit(succeeds, 100)
+			s.submit(dropsConnection, 1)
+			for _, behavior := range []callBehavior{neverResponds, callsBack, failsOnce, callsBackLate} {
+				s.submit(behavior, s.IntN(4))
+			}
+			s.run()
 			s.checkFinalStates()
 		})
 	}
@@ -103,6 +139,9 @@ type simulation struct {
 	predecessors              map[raftcmd.ID]raftcmd.ID // the previous call with the same key
 	lastOfKey                 map[uint64]raftcmd.ID
 	lastSentAt                time.Time
+	// maxWait is how long a replica may leave a slot unused while a new call waits, and unusedSince since when it does.
+	maxWait     time.Duration
+	unusedSince map[string]time.Time
 }
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
@@ -113,6 +152,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		behaviors: map[raftcmd.ID]callBehavior{}, inFlight: map[string][]*attempt{}, isDown: map[string]bool{},
 		wasLost: map[raftcmd.ID]bool{}, timesSent: map[raftcmd.ID]uint32{},
 		predecessors: map[raftcmd.ID]raftcmd.ID{}, lastOfKey: map[uint64]raftcmd.ID{},
+		maxWait: 5*time.Second + 2*crashSettleTime, unusedSince: map[string]time.Time{},
 	}
 	s.retryAfter = []time.Duration{0, time.Second, 5 * time.Second, maxRetryAfter}[s.IntN(4)]
 	s.arrivalPeriod = []time.Duration{time.Millisecond, time.Minute, 10 * time.Minute}[s.IntN(3)]
@@ -121,14 +161,26 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	config.TimeoutRetries = [][]int{{2, 4, 8}, {0}, {1, 1}}[s.IntN(3)]
 	config.HttpTimeout = 1 + s.IntN(120)
 	s.edge = s.connectEdge("edge-0", 100)
-	for range s.IntN(4) {
-		s.after(s.upTo(5*time.Minute), func() {
-			s.changeLeader()
-			s.edge = s.assigner.sessions[s.edge.ID]
-			s.assigner.attachStream(s.edge, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: 100}}, "queue-1", s.now)
-		})
-	}
 	return s
+}
+
+func (s *simulation) scheduleFailovers() {
+	for range s.IntN(4) {
+		s.after(s.upTo(min(s.arrivalPeriod+5*time.Second, 5*time.Minute)), s.failOverNow)
+	}
+	s.after(s.upTo(5*time.Minute), s.failOverNow)
+}
+
+func (s *simulation) failOverNow() {
+	if s.isTableLate {
+		return // the simulated edge does not resend its results
+	}
+	s.isTableLate = s.IntN(2) == 0
+	s.edge = s.failOver(s.edge)
+	clear(s.unusedSince)
+	if s.isTableLate {
+		s.after(s.upTo(3*time.Minute), s.syncTable)
+	}
 }
 
 func (s *simulation) upTo(d time.Duration) time.Duration {
@@ -173,6 +225,7 @@ func (s *simulation) run() {
 		for _, att := range s.sendGrants(s.edge) {
 			s.deliver(att)
 		}
+		s.checkWaits()
 	}
 }
 
@@ -190,6 +243,7 @@ func (s *simulation) isDone() bool {
 }
 
 func (s *simulation) deliver(att *attempt) {
+	s.endWait(att.Replica)
 	if s.isDown[att.Replica] {
 		s.after(time.Millisecond, func() { s.report(s.edge, att, connectionRefused()) })
 		return
@@ -200,7 +254,17 @@ func (s *simulation) deliver(att *attempt) {
 	s.checkIsolation(s.inFlight[att.Replica])
 	duration := s.upTo(300 * time.Millisecond)
 	result := &wire.TryResult{Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200}
-	switch s.behaviors[att.ID] {
+	behavior := s.behaviors[att.ID]
+	if behavior >= failsOnce && att.Attempts > 1 {
+		behavior = succeeds
+	}
+	switch behavior {
+	case dropsConnection:
+		result = noResponse(wire.ReasonConnectionClosed)
+	case failsOnce:
+		result.Status = 500
+	case callsBack, callsBackWithError, callsBackLate:
+		result.Status = statusAccepted
 	case neverResponds:
 		duration = attemptTimeout(att.spec)
 		result = noResponse("no response in time")
@@ -217,14 +281,61 @@ func (s *simulation) deliver(att *attempt) {
 			s.inFlight[att.Replica] = slices.Delete(s.inFlight[att.Replica], i, i+1)
 			delete(s.wasLost, att.ID) // a new leader knows only the last result
 			s.report(s.edge, att, result)
+			s.scheduleCallback(att, behavior)
 		}
 	})
+}
+
+func (s *simulation) scheduleCallback(att *attempt, behavior callBehavior) {
+	delay := s.upTo(500 * time.Millisecond)
+	switch behavior {
+	case callsBack, callsBackWithError:
+		s.after(delay, func() { s.callBack(att, behavior == callsBack) })
+	case callsBackLate:
+		s.after(attemptTimeout(att.spec)+delay, func() {
+			if s.getCall(att.ID).State != fsm.Delayed {
+				return
+			}
+			s.callBack(att, true)
+			if c := s.getCall(att.ID); c.State != fsm.Succeeded {
+				s.t.Fatalf("after a late success: %+v", c)
+			}
+		})
+	}
+}
+
+// checkWaits measures how long new calls wait although a replica could take them.
+func (s *simulation) checkWaits() {
+	q := s.assigner.queues["f"]
+	if q == nil || s.isTableLate || q.rate.limit != "" {
+		return
+	}
+	_, isCallDue := q.peek(&q.dueCalls)
+	for _, replica := range []string{"f-0", "f-1", "f-2"} {
+		hasSlot := q.usedSlots < q.Spec.NumberParallelRequest && q.slotsByReplica[replica] < q.configuredReplicaLimit()
+		isUp := q.isReplicaReady(replica) && !s.isDown[replica] && !s.now.Before(q.skipReplicaUntil[replica])
+		isAlone := s.maxWait > 0 && q.runsLastAttempt(replica)
+		if !isCallDue || !hasSlot || !isUp || isAlone || q.throttles[replica] != nil {
+			s.endWait(replica)
+		} else if s.unusedSince[replica].IsZero() {
+			s.unusedSince[replica] = s.now
+		}
+	}
+}
+
+func (s *simulation) endWait(replica string) {
+	if since, ok := s.unusedSince[replica]; ok && s.now.Sub(since) > s.maxWait {
+		s.t.Fatalf("calls waited for %s beside a free slot of %s", s.now.Sub(since), replica)
+	}
+	delete(s.unusedSince, replica)
 }
 
 // crash drops the replica's connections. The function table shows the crash late, or not at all.
 func (s *simulation) crash(replica string) {
 	for _, att := range s.inFlight[replica] {
-		s.wasLost[att.ID] = true
+		if len(s.inFlight[replica]) > 1 {
+			s.wasLost[att.ID] = true
+		}
 		s.after(s.upTo(5*time.Millisecond), func() { s.report(s.edge, att, noResponse(wire.ReasonConnectionReset)) })
 	}
 	s.inFlight[replica] = nil
@@ -246,7 +357,9 @@ func (s *simulation) updateTable(replica string) {
 		f.ReadyReplicas = append(f.ReadyReplicas, replica)
 	}
 	s.functions["f"] = f
-	s.assigner.setFunction(f, true, s.now)
+	if !s.isTableLate {
+		s.assigner.setFunction(f, true, s.now)
+	}
 }
 
 func (s *simulation) checkOrderAndRate(att *attempt) {
@@ -262,13 +375,19 @@ func (s *simulation) checkOrderAndRate(att *attempt) {
 
 func (s *simulation) checkIsolation(onReplica []*attempt) {
 	lostCount := 0
-	for _, att := range onReplica {
-		if !s.wasLost[att.ID] {
+	for i, att := range onReplica {
+		if !s.wasLost[att.ID] || att.Attempts < min(3, att.MaxAttempts) {
 			continue
 		}
 		lostCount++
-		if att.Attempts == att.MaxAttempts && len(onReplica) > 1 {
-			s.t.Fatalf("the last attempt of lost call %d is one of %d on its replica", att.Seq, len(onReplica))
+		if att.Attempts < att.MaxAttempts {
+			continue
+		}
+		if i < len(onReplica)-1 {
+			s.t.Fatalf("a call joins the last attempt of lost call %d", att.Seq)
+		}
+		if i > 0 && s.now.Sub(onReplica[i-1].startedAt) < 5*time.Second {
+			s.t.Fatalf("the last attempt of lost call %d has not waited for its replica", att.Seq)
 		}
 	}
 	if lostCount > 1 {
@@ -282,14 +401,16 @@ func (s *simulation) checkFinalStates() {
 			continue
 		}
 		c := s.getCall(id)
-		if (c.State == fsm.Succeeded) != (behavior == succeeds) || c.Attempts != s.timesSent[id] ||
-			c.Attempts > c.MaxAttempts {
+		// A call that has used up its only retry by itself has none left for a crash.
+		hadNoRetryLeft := behavior >= failsOnce && c.MaxAttempts == 2 && isDroppedConnection(c.LastError)
+		wantSuccess := (behavior == succeeds || behavior >= callsBack) && !hadNoRetryLeft
+		if (c.State == fsm.Succeeded) != wantSuccess || c.Attempts != s.timesSent[id] || c.Attempts > c.MaxAttempts {
 			s.t.Fatalf("call with behavior %d, sent %d times: %+v", behavior, s.timesSent[id], c)
 		}
 	}
 	q := s.assigner.queues["f"]
 	unfinished, _, _ := s.machine.CallCounts()
-	if n := max(len(q.refusals), len(q.refusedPositions), len(q.attemptsOfLostCalls)); n > unfinished {
+	if n := max(len(q.refusals), len(q.refusedPositions), len(q.interruptedCalls)); n > unfinished {
 		s.t.Errorf("%d calls are tracked, but only %d are unfinished", n, unfinished)
 	}
 }

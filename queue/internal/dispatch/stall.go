@@ -32,7 +32,7 @@ func (s *stall) noteSetback(att *attempt, finish *raftcmd.Finish, result attempt
 		return
 	case att.State == fsm.AwaitingCallback && result.status == 0:
 		s.cause = wire.StallNoCallback
-	case result.status == 0 && !indicatesCrash(result.reason):
+	case result.status == 0 && !isDroppedConnection(result.reason):
 		s.cause = wire.StallNoResponse
 	default:
 		s.cause = wire.StallFailing
@@ -66,11 +66,16 @@ func (a *assigner) describeStall(q *functionQueue, now time.Time) *wire.Stall {
 		AttemptTimeoutMs: uint64(attemptTimeout(q.Spec).Milliseconds()),
 	}
 	setbackApplies := q.usedSlots == 0 || now.Sub(q.stall.setbackAt) < setbackRelevance
+	isTurnedAway := setbackApplies && (q.stall.cause == wire.StallBusy || q.stall.cause == wire.StallUnreachable)
 	switch {
+	case !a.tableSynced:
+		s.Cause = wire.StallNoTable
 	case len(q.ReadyReplicas) == 0:
 		s.Cause = wire.StallNoReplica
 	case q.usedSlots == 0 && a.pickEdge(false) == nil:
 		s.Cause = wire.StallNoEdge
+	case q.isHeldUpByIsolation() && !isTurnedAway:
+		s.Cause = wire.StallIsolation
 	case q.stall.cause != "" && setbackApplies:
 		s.Cause = q.stall.cause
 		s.LastError = q.stall.lastError

@@ -65,9 +65,16 @@ func (a *assigner) noteEndedInstances(q *functionQueue, f Function) {
 	if q.formerInstances == nil {
 		q.formerInstances = map[*attempt]string{}
 	}
+	lostByReplica := map[string][]*attempt{}
 	for _, att := range a.attempts {
 		if att.functionQueue == q && hasEnded(att.Replica) && q.formerInstances[att] == "" {
 			q.formerInstances[att] = q.Instances[att.Replica]
+			if att.stopNotice == "" {
+				lostByReplica[att.Replica] = append(lostByReplica[att.Replica], att)
+			}
 		}
+	}
+	for replica, attempts := range lostByReplica {
+		q.noteEndedProcess(replica, attempts)
 	}
 }

@@ -60,7 +60,7 @@ func (d *Dispatcher) Deliver(ctx context.Context, conn EdgeConn) error {
 	writerDone := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		d.readLoop(a, s, stream, conn)
+		d.readLoop(ctx, a, s, stream, conn)
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		stream.close()
@@ -160,15 +160,16 @@ func (d *Dispatcher) isNonEdgeSession(name string) (isNonEdge bool) {
 }
 
 // readLoop handles messages from the edge until receiving fails or the stream is closed.
-func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, conn EdgeConn) {
+func (d *Dispatcher) readLoop(ctx context.Context, a *assigner, s *session, stream *edgeStream, conn EdgeConn) {
 	for {
 		message, err := conn.Receive()
 		if err != nil {
 			return
 		}
-		keepOpen := false
+		var keepOpen, isLate bool
 		d.withAssigner(a, func(now time.Time) {
 			if s.stream == stream && !stream.closed {
+				isLate = a.isLateResponse(message.GetResult())
 				keepOpen = a.handleMessage(s, message, now)
 				if keepOpen && message.GetHeartbeat() != nil && len(stream.outbox) == 0 {
 					// Answer the heartbeat with an empty message. It shows the edge that the connection is
@@ -179,6 +180,9 @@ func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, conn 
 		})
 		if !keepOpen {
 			return
+		}
+		if isLate {
+			d.recordLateResponse(ctx, message.GetResult())
 		}
 		// Results that arrive together are proposed together. If the next message stalls halfway, the
 		// proposer's periodic check finds them.

@@ -33,7 +33,9 @@ type replicaThrottle struct {
 	lastBusyStatus uint32
 	lastBusyAt     time.Time
 	// refusedSeqs has up to refusalsBeforePause calls that were refused since the last pause or non-busy response.
+	// It omits the calls whose ordering key the function holds with Retry-After, which set hasHeldKey instead.
 	refusedSeqs []uint64
+	hasHeldKey  bool
 	// acceptsRefusedCalls is true if the last non-busy response was to a call that had been refused. The refusals are
 	// then about capacity, even the repeated ones.
 	acceptsRefusedCalls bool
@@ -60,7 +62,7 @@ func (t *replicaThrottle) holdsBackRefusedCalls(hasOtherCalls bool, now time.Tim
 	if t == nil {
 		return false
 	}
-	hasJustRefused := !t.probeAt.IsZero() || len(t.refusedSeqs) > 0
+	hasJustRefused := !t.probeAt.IsZero() || len(t.refusedSeqs) > 0 || t.hasHeldKey
 	return now.Before(t.refusedBlockedUntil) || (hasOtherCalls && hasJustRefused)
 }
 
@@ -84,6 +86,7 @@ func (q *functionQueue) relaxThrottle(att *attempt) {
 	t.blockedUntil = time.Time{}
 	t.refusedBlockedUntil = time.Time{}
 	t.refusedSeqs = nil
+	t.hasHeldKey = false
 	t.totalNonBusy++
 	t.consecutiveNonBusy++
 	if t.consecutiveNonBusy < responsesPerLimitIncrease {
@@ -109,7 +112,10 @@ func (q *functionQueue) tightenThrottle(att *attempt, result attemptResult, now 
 	t.lastBusyStatus = result.status
 	t.lastBusyAt = now
 	t.probeAt = now.Add(maxReplicaBackoff)
-	if len(t.refusedSeqs) < refusalsBeforePause && !slices.Contains(t.refusedSeqs, att.Seq) {
+	holdsKey := att.OrderingKey != 0 && result.retryAfter > 0
+	if holdsKey {
+		t.hasHeldKey = true
+	} else if len(t.refusedSeqs) < refusalsBeforePause && !slices.Contains(t.refusedSeqs, att.Seq) {
 		t.refusedSeqs = append(t.refusedSeqs, att.Seq)
 	}
 	wasProbe = t.probeSeq == att.Seq
@@ -127,22 +133,24 @@ func (q *functionQueue) tightenThrottle(att *attempt, result attemptResult, now 
 			return false
 		}
 	}
-	if t.backOff(result.clampedRetryAfter(), isRepeated, now) && !isRepeated {
+	isPaused := !holdsKey && result.retryAfter > 0 && len(t.refusedSeqs) >= refusalsBeforePause
+	t.backOff(result.clampedRetryAfter(), isPaused, isRepeated, now)
+	if isPaused && !isRepeated {
 		q.refusalCountAtPause = q.refusalCount
 	}
 	return wasProbe
 }
 
-// backOff blocks the replica after a busy response, and reports whether it does so for the whole of retryAfter.
-func (t *replicaThrottle) backOff(retryAfter time.Duration, onlyRefusedCalls bool, now time.Time) (isPaused bool) {
+// backOff blocks the replica after a busy response. A pause lasts for the whole of retryAfter.
+func (t *replicaThrottle) backOff(retryAfter time.Duration, isPaused, onlyRefusedCalls bool, now time.Time) {
 	if t.unavailableSince.IsZero() {
 		t.unavailableSince = now
 	}
 	backoff := backoffAfter(now.Sub(t.unavailableSince), minReplicaBackoff, maxReplicaBackoff)
-	isPaused = retryAfter > 0 && len(t.refusedSeqs) >= refusalsBeforePause
 	if isPaused {
 		backoff = retryAfter
 		t.refusedSeqs = nil
+		t.hasHeldKey = false
 	} else if retryAfter > 0 {
 		backoff = min(backoff, retryAfter)
 	}
@@ -153,7 +161,6 @@ func (t *replicaThrottle) backOff(retryAfter time.Duration, onlyRefusedCalls boo
 	if until := now.Add(backoff); until.After(*blockedUntil) {
 		*blockedUntil = until
 	}
-	return isPaused
 }
 
 // nonBusyResponseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not

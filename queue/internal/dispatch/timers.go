@@ -56,6 +56,9 @@ func (a *assigner) tick(now time.Time) {
 		if d.attempt.deadline != d.at || a.attempts[d.ID] != d.attempt {
 			continue
 		}
+		if !a.tableSynced {
+			continue // the timeout is unknown, and markTableSynced sets the deadline again
+		}
 		awaitedEvent := "result"
 		if d.State == fsm.AwaitingCallback {
 			awaitedEvent = "callback"

@@ -112,10 +112,9 @@ type Dispatcher interface {
 	// Heartbeat renews a session, and reports whether it is still live. incarnation is the ID of the
 	// session's process.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
-	// CommandForCallback and CommandForWorkerResult return the command that finishes the current attempt of a
-	// call, for a function's callback and for a worker's result respectively.
-	CommandForCallback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
-	CommandForWorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
+	// CommandForReport returns the command, if any, that records a function's callback or a worker's result. It may
+	// also fail with dispatch.ErrNoAttempt or dispatch.ErrNoTable.
+	CommandForReport(r dispatch.Report) (raftcmd.Command, error)
 	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
 	// replica counts.
 	Demand() (*wire.DemandReport, error)

@@ -390,34 +390,39 @@ func (su *submission) refuseIfDiskFull(id raftcmd.ID, opIndex, count int) bool {
 	return true
 }
 
-// addCallback adds the command that finishes the attempt a callback refers to. This node's state may be
-// stale, so if the attempt is not found, addCallback waits for a read barrier and looks again before it
-// refuses.
+// addCallback adds the command that records a callback. This node's state may be stale, so if it finds no attempt,
+// addCallback waits for a read barrier and looks again.
 func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex int) error {
 	id, ok := su.parseID(c.GetId(), opIndex, 1)
 	if !ok {
 		return nil
 	}
-	dispatcher, storedName := su.server.config.Dispatcher, su.server.resolveStoredName(c.GetFunction())
-	finish, found, err := dispatcher.CommandForCallback(id, storedName, c.GetSuccess())
-	if err == nil && !found {
+	decide := func() (raftcmd.Command, error) {
+		storedName := su.server.resolveStoredName(c.GetFunction())
+		return su.server.config.Dispatcher.CommandForReport(dispatch.CallbackReport(id, storedName, c.GetSuccess()))
+	}
+	command, err := decide()
+	if errors.Is(err, dispatch.ErrNoAttempt) {
 		if err := su.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		finish, found, err = dispatcher.CommandForCallback(id, su.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
+		command, err = decide()
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, dispatch.ErrNotLeading):
 		return ErrNotLeader
+	case errors.Is(err, dispatch.ErrNoAttempt):
+		su.refuseOps(opIndex, 1, wire.Code_CODE_NOT_FOUND, err.Error())
+	case err != nil:
+		su.refuseOps(opIndex, 1, wire.Code_CODE_UNAVAILABLE, err.Error())
+	case command == nil:
+		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_OK}
+		return su.server.config.Node.ReadBarrier(ctx) // a deposed leader must not keep the callback
+	default:
+		su.addCommand(command, commandOrigin{firstOp: opIndex, opCount: 1, isCallback: true})
 	}
-	if !found {
-		su.refuseOps(opIndex, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
-		return nil
-	}
-	su.addCommand(finish, commandOrigin{firstOp: opIndex, opCount: 1, isCallback: true})
 	return nil
 }
-
-const noAttemptDetail = "this call of this function has no attempt in progress"
 
 // addActivity adds the command that records when functions were last active.
 func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {
@@ -477,7 +482,7 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 			streamapi.SetResult(r, results[i])
 		}
 		if o.isCallback && r.GetCode() == wire.Code_CODE_STALE {
-			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail
+			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, dispatch.ErrNoAttempt.Error()
 		}
 		for j := range o.opCount {
 			su.results[o.firstOp+j] = r

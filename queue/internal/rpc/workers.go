@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -226,21 +227,18 @@ func (s *Server) EndWorkerCall(
 	id := raftcmd.ID(result.GetId())
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var call fsm.Call
-	if err := (leaderAPI{s}).ReadState(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
-		return nil, err
+	if err := s.config.Node.ReadBarrier(ctx); err != nil {
+		return nil, s.toRPCError(err)
 	}
-	if !call.IsUnfinishedAndAttempted(result.GetFunction()) {
-		return resp, nil
-	}
-	finish, isRunning, err := s.config.Dispatcher.CommandForWorkerResult(id, result.GetFunction(), result.GetStatus())
+	report := dispatch.Report{ID: id, Function: result.GetFunction(), Status: result.GetStatus()}
+	command, err := s.config.Dispatcher.CommandForReport(report)
 	switch {
-	case err != nil:
+	case errors.Is(err, dispatch.ErrNotLeading):
 		return nil, s.NotLeader()
-	case finish.Outcome == raftcmd.OutcomeSucceeded:
-		_, err = s.proposeWorkerCommands(ctx, &wire.WorkerCommand{Succeeded: result})
-	case isRunning && finish.Outcome != raftcmd.OutcomeAwaitingCallback:
-		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{finish})
+	case errors.Is(err, dispatch.ErrNoAttempt):
+		return resp, nil
+	case command != nil:
+		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{command})
 	}
 	if err != nil {
 		return nil, s.toRPCError(err)
