@@ -160,6 +160,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	config := &s.functions["f"].Spec.Configuration.DefaultAsync
 	config.TimeoutRetries = [][]int{{2, 4, 8}, {0}, {1, 1}}[s.IntN(3)]
 	config.HttpTimeout = 1 + s.IntN(120)
+	config.HttpStatusRetries = []int{409, 500} // unlike the defaults
 	s.edge = s.connectEdge("edge-0", 100)
 	return s
 }
@@ -262,7 +263,7 @@ func (s *simulation) deliver(att *attempt) {
 	case dropsConnection:
 		result = noResponse(wire.ReasonConnectionClosed)
 	case failsOnce:
-		result.Status = 500
+		result.Status = 409
 	case callsBack, callsBackWithError, callsBackLate:
 		result.Status = statusAccepted
 	case neverResponds:
