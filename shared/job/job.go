@@ -55,8 +55,9 @@ var runSuffixEncoding = base32.NewEncoding("0123456789abcdefghijklmnopqrstuv").W
 
 // RunName returns the name of the Kubernetes Job, container or process for a run. So that it fits into a
 // Kubernetes label, a long job name is shortened to 32 characters and a hash. The suffix comes from the last,
-// random bytes of the UUID id.
+// random bytes of the UUID id. The job's namespace is left out, so a run keeps its name when a namesake appears.
 func RunName(job string, id [16]byte) string {
+	job = ShortName(job)
 	if len(job) > 41 {
 		sum := sha256.Sum256([]byte(job))
 		job = job[:32] + "-" + hex.EncodeToString(sum[:4])

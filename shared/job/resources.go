@@ -14,10 +14,16 @@ type Resources struct {
 	Limits   map[string]string `json:"Limits,omitempty"`
 }
 
+// The requests and limits of a job that declares no resources.
+const (
+	DefaultCPU    = "100m"
+	DefaultMemory = "100Mi"
+)
+
 func defaultResources() *Resources {
 	return &Resources{
-		Requests: map[string]string{"cpu": "100m", "memory": "100Mi"},
-		Limits:   map[string]string{"cpu": "100m", "memory": "100Mi"},
+		Requests: map[string]string{"cpu": DefaultCPU, "memory": DefaultMemory},
+		Limits:   map[string]string{"cpu": DefaultCPU, "memory": DefaultMemory},
 	}
 }
 

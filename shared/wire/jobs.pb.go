@@ -1026,8 +1026,12 @@ type JobConfigure struct {
 	Schedules []*JobSchedule `protobuf:"bytes,4,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	// namespaces_apart makes a JobNeighbor internal only for jobs in its own namespaces. Older scalers omit it.
 	NamespacesApart bool `protobuf:"varint,5,opt,name=namespaces_apart,json=namespacesApart,proto3" json:"namespaces_apart,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Sent on Kubernetes. It is meant only for the queue's leader, but an older leader copies it into the log.
+	Namespaces *JobNamespaces `protobuf:"bytes,6,opt,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Written by the queue's leader, once every node has version 4 of the job commands.
+	Binding       *JobBinding `protobuf:"bytes,7,opt,name=binding,proto3" json:"binding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobConfigure) Reset() {
@@ -1095,6 +1099,144 @@ func (x *JobConfigure) GetNamespacesApart() bool {
 	return false
 }
 
+func (x *JobConfigure) GetNamespaces() *JobNamespaces {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *JobConfigure) GetBinding() *JobBinding {
+	if x != nil {
+		return x.Binding
+	}
+	return nil
+}
+
+// JobNamespaces completes a JobConfigure, whose own lists have only one job of each name for the sake of older queues.
+type JobNamespaces struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Own           string                 `protobuf:"bytes,1,opt,name=own,proto3" json:"own,omitempty"`             // the namespace of SlimFaas
+	Only          string                 `protobuf:"bytes,2,opt,name=only,proto3" json:"only,omitempty"`           // the watched namespace, if there is only one
+	Jobs          []*JobConfiguration    `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`           // the remaining jobs, named NAME.NAMESPACE
+	Schedules     []*JobSchedule         `protobuf:"bytes,4,rep,name=schedules,proto3" json:"schedules,omitempty"` // their schedules
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobNamespaces) Reset() {
+	*x = JobNamespaces{}
+	mi := &file_jobs_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobNamespaces) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobNamespaces) ProtoMessage() {}
+
+func (x *JobNamespaces) ProtoReflect() protoreflect.Message {
+	mi := &file_jobs_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobNamespaces.ProtoReflect.Descriptor instead.
+func (*JobNamespaces) Descriptor() ([]byte, []int) {
+	return file_jobs_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *JobNamespaces) GetOwn() string {
+	if x != nil {
+		return x.Own
+	}
+	return ""
+}
+
+func (x *JobNamespaces) GetOnly() string {
+	if x != nil {
+		return x.Only
+	}
+	return ""
+}
+
+func (x *JobNamespaces) GetJobs() []*JobConfiguration {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *JobNamespaces) GetSchedules() []*JobSchedule {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+// JobBinding says to which namespace a stored job name without a namespace belongs. The jobs of all other namespaces
+// are stored as NAME.NAMESPACE, and so are their runs and schedules.
+type JobBinding struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	OwnNamespace string                 `protobuf:"bytes,1,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"` // has every name that is not listed
+	// Sorted NAME.NAMESPACE of the jobs elsewhere that an older release stored as NAME. The list never changes.
+	Names         []string `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobBinding) Reset() {
+	*x = JobBinding{}
+	mi := &file_jobs_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobBinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobBinding) ProtoMessage() {}
+
+func (x *JobBinding) ProtoReflect() protoreflect.Message {
+	mi := &file_jobs_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobBinding.ProtoReflect.Descriptor instead.
+func (*JobBinding) Descriptor() ([]byte, []int) {
+	return file_jobs_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *JobBinding) GetOwnNamespace() string {
+	if x != nil {
+		return x.OwnNamespace
+	}
+	return ""
+}
+
+func (x *JobBinding) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // JobConfiguration is one job that can be run.
 type JobConfiguration struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1108,7 +1250,7 @@ type JobConfiguration struct {
 
 func (x *JobConfiguration) Reset() {
 	*x = JobConfiguration{}
-	mi := &file_jobs_proto_msgTypes[9]
+	mi := &file_jobs_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1262,7 @@ func (x *JobConfiguration) String() string {
 func (*JobConfiguration) ProtoMessage() {}
 
 func (x *JobConfiguration) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[9]
+	mi := &file_jobs_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1275,7 @@ func (x *JobConfiguration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobConfiguration.ProtoReflect.Descriptor instead.
 func (*JobConfiguration) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{9}
+	return file_jobs_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobConfiguration) GetName() string {
@@ -1183,7 +1325,7 @@ type JobSubmit struct {
 
 func (x *JobSubmit) Reset() {
 	*x = JobSubmit{}
-	mi := &file_jobs_proto_msgTypes[10]
+	mi := &file_jobs_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1337,7 @@ func (x *JobSubmit) String() string {
 func (*JobSubmit) ProtoMessage() {}
 
 func (x *JobSubmit) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[10]
+	mi := &file_jobs_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1350,7 @@ func (x *JobSubmit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmit.ProtoReflect.Descriptor instead.
 func (*JobSubmit) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{10}
+	return file_jobs_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JobSubmit) GetId() []byte {
@@ -1279,7 +1421,7 @@ type JobBegin struct {
 
 func (x *JobBegin) Reset() {
 	*x = JobBegin{}
-	mi := &file_jobs_proto_msgTypes[11]
+	mi := &file_jobs_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1433,7 @@ func (x *JobBegin) String() string {
 func (*JobBegin) ProtoMessage() {}
 
 func (x *JobBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[11]
+	mi := &file_jobs_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1446,7 @@ func (x *JobBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBegin.ProtoReflect.Descriptor instead.
 func (*JobBegin) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{11}
+	return file_jobs_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JobBegin) GetId() []byte {
@@ -1334,7 +1476,7 @@ type JobReport struct {
 
 func (x *JobReport) Reset() {
 	*x = JobReport{}
-	mi := &file_jobs_proto_msgTypes[12]
+	mi := &file_jobs_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1488,7 @@ func (x *JobReport) String() string {
 func (*JobReport) ProtoMessage() {}
 
 func (x *JobReport) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[12]
+	mi := &file_jobs_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1501,7 @@ func (x *JobReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReport.ProtoReflect.Descriptor instead.
 func (*JobReport) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{12}
+	return file_jobs_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JobReport) GetEpoch() uint64 {
@@ -1397,7 +1539,7 @@ type JobCancel struct {
 
 func (x *JobCancel) Reset() {
 	*x = JobCancel{}
-	mi := &file_jobs_proto_msgTypes[13]
+	mi := &file_jobs_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1551,7 @@ func (x *JobCancel) String() string {
 func (*JobCancel) ProtoMessage() {}
 
 func (x *JobCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[13]
+	mi := &file_jobs_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1564,7 @@ func (x *JobCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCancel.ProtoReflect.Descriptor instead.
 func (*JobCancel) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{13}
+	return file_jobs_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JobCancel) GetId() []byte {
@@ -1469,7 +1611,7 @@ type JobForget struct {
 
 func (x *JobForget) Reset() {
 	*x = JobForget{}
-	mi := &file_jobs_proto_msgTypes[14]
+	mi := &file_jobs_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1623,7 @@ func (x *JobForget) String() string {
 func (*JobForget) ProtoMessage() {}
 
 func (x *JobForget) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[14]
+	mi := &file_jobs_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1636,7 @@ func (x *JobForget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobForget.ProtoReflect.Descriptor instead.
 func (*JobForget) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{14}
+	return file_jobs_proto_rawDescGZIP(), []int{16}
 }
 
 type JobChangeRequest struct {
@@ -1506,7 +1648,7 @@ type JobChangeRequest struct {
 
 func (x *JobChangeRequest) Reset() {
 	*x = JobChangeRequest{}
-	mi := &file_jobs_proto_msgTypes[15]
+	mi := &file_jobs_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1660,7 @@ func (x *JobChangeRequest) String() string {
 func (*JobChangeRequest) ProtoMessage() {}
 
 func (x *JobChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[15]
+	mi := &file_jobs_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1673,7 @@ func (x *JobChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobChangeRequest.ProtoReflect.Descriptor instead.
 func (*JobChangeRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{15}
+	return file_jobs_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JobChangeRequest) GetChanges() []*JobChange {
@@ -1550,7 +1692,7 @@ type JobChangeResponse struct {
 
 func (x *JobChangeResponse) Reset() {
 	*x = JobChangeResponse{}
-	mi := &file_jobs_proto_msgTypes[16]
+	mi := &file_jobs_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1704,7 @@ func (x *JobChangeResponse) String() string {
 func (*JobChangeResponse) ProtoMessage() {}
 
 func (x *JobChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[16]
+	mi := &file_jobs_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1717,7 @@ func (x *JobChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobChangeResponse.ProtoReflect.Descriptor instead.
 func (*JobChangeResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{16}
+	return file_jobs_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JobChangeResponse) GetResults() []*OpResult {
@@ -1598,7 +1740,7 @@ type GetJobRunRequest struct {
 
 func (x *GetJobRunRequest) Reset() {
 	*x = GetJobRunRequest{}
-	mi := &file_jobs_proto_msgTypes[17]
+	mi := &file_jobs_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1752,7 @@ func (x *GetJobRunRequest) String() string {
 func (*GetJobRunRequest) ProtoMessage() {}
 
 func (x *GetJobRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[17]
+	mi := &file_jobs_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1765,7 @@ func (x *GetJobRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRunRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRunRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{17}
+	return file_jobs_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetJobRunRequest) GetId() []byte {
@@ -1670,7 +1812,7 @@ type GetJobRunResponse struct {
 
 func (x *GetJobRunResponse) Reset() {
 	*x = GetJobRunResponse{}
-	mi := &file_jobs_proto_msgTypes[18]
+	mi := &file_jobs_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1824,7 @@ func (x *GetJobRunResponse) String() string {
 func (*GetJobRunResponse) ProtoMessage() {}
 
 func (x *GetJobRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[18]
+	mi := &file_jobs_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1837,7 @@ func (x *GetJobRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRunResponse.ProtoReflect.Descriptor instead.
 func (*GetJobRunResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{18}
+	return file_jobs_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetJobRunResponse) GetRun() *JobRun {
@@ -1709,13 +1851,14 @@ type ListJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CallerKind    CallerKind             `protobuf:"varint,1,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"` // as in JobCancel
 	Neighbor      *JobNeighbor           `protobuf:"bytes,2,opt,name=neighbor,proto3" json:"neighbor,omitempty"`                                                    // as in JobSubmit
+	Lookup        *JobLookup             `protobuf:"bytes,3,opt,name=lookup,proto3" json:"lookup,omitempty"`                                                        // asks for a match instead of the list; older queues ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_jobs_proto_msgTypes[19]
+	mi := &file_jobs_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1870,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[19]
+	mi := &file_jobs_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1883,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{19}
+	return file_jobs_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListJobsRequest) GetCallerKind() CallerKind {
@@ -1757,17 +1900,147 @@ func (x *ListJobsRequest) GetNeighbor() *JobNeighbor {
 	return nil
 }
 
+func (x *ListJobsRequest) GetLookup() *JobLookup {
+	if x != nil {
+		return x.Lookup
+	}
+	return nil
+}
+
+// JobLookup asks which job a name means to a caller.
+type JobLookup struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                                 // NAME or NAME.NAMESPACE
+	CallerNamespaces []string               `protobuf:"bytes,2,rep,name=caller_namespaces,json=callerNamespaces,proto3" json:"caller_namespaces,omitempty"` // where the caller runs, trusted or not; they grant nothing
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *JobLookup) Reset() {
+	*x = JobLookup{}
+	mi := &file_jobs_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobLookup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobLookup) ProtoMessage() {}
+
+func (x *JobLookup) ProtoReflect() protoreflect.Message {
+	mi := &file_jobs_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobLookup.ProtoReflect.Descriptor instead.
+func (*JobLookup) Descriptor() ([]byte, []int) {
+	return file_jobs_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *JobLookup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *JobLookup) GetCallerNamespaces() []string {
+	if x != nil {
+		return x.CallerNamespaces
+	}
+	return nil
+}
+
+// JobMatch is the result of a JobLookup.
+type JobMatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                                        // NAME.NAMESPACE; empty if there is none, or if it is hidden from the caller
+	KeyName       string                 `protobuf:"bytes,2,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`                 // the name with which idempotency keys of its schedules are hashed
+	HasNamesakes  bool                   `protobuf:"varint,3,opt,name=has_namesakes,json=hasNamesakes,proto3" json:"has_namesakes,omitempty"` // the result depends on the caller's namespace
+	Candidates    []string               `protobuf:"bytes,4,rep,name=candidates,proto3" json:"candidates,omitempty"`                          // if the name is ambiguous, those of its jobs that the caller sees
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobMatch) Reset() {
+	*x = JobMatch{}
+	mi := &file_jobs_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobMatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobMatch) ProtoMessage() {}
+
+func (x *JobMatch) ProtoReflect() protoreflect.Message {
+	mi := &file_jobs_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobMatch.ProtoReflect.Descriptor instead.
+func (*JobMatch) Descriptor() ([]byte, []int) {
+	return file_jobs_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *JobMatch) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *JobMatch) GetKeyName() string {
+	if x != nil {
+		return x.KeyName
+	}
+	return ""
+}
+
+func (x *JobMatch) GetHasNamesakes() bool {
+	if x != nil {
+		return x.HasNamesakes
+	}
+	return false
+}
+
+func (x *JobMatch) GetCandidates() []string {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
 type ListJobsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*JobStatus           `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	Unavailable   string                 `protobuf:"bytes,2,opt,name=unavailable,proto3" json:"unavailable,omitempty"` // as in JobConfigure
+	Match         *JobMatch              `protobuf:"bytes,3,opt,name=match,proto3" json:"match,omitempty"`             // absent if the queue has no JobBinding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_jobs_proto_msgTypes[20]
+	mi := &file_jobs_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +2052,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[20]
+	mi := &file_jobs_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +2065,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{20}
+	return file_jobs_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListJobsResponse) GetJobs() []*JobStatus {
@@ -1807,6 +2080,13 @@ func (x *ListJobsResponse) GetUnavailable() string {
 		return x.Unavailable
 	}
 	return ""
+}
+
+func (x *ListJobsResponse) GetMatch() *JobMatch {
+	if x != nil {
+		return x.Match
+	}
+	return nil
 }
 
 // JobStatus is a job with a summary of its runs.
@@ -1829,7 +2109,7 @@ type JobStatus struct {
 
 func (x *JobStatus) Reset() {
 	*x = JobStatus{}
-	mi := &file_jobs_proto_msgTypes[21]
+	mi := &file_jobs_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +2121,7 @@ func (x *JobStatus) String() string {
 func (*JobStatus) ProtoMessage() {}
 
 func (x *JobStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[21]
+	mi := &file_jobs_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +2134,7 @@ func (x *JobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStatus.ProtoReflect.Descriptor instead.
 func (*JobStatus) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{21}
+	return file_jobs_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobStatus) GetJob() *JobConfiguration {
@@ -1938,7 +2218,7 @@ type ListJobSchedulesRequest struct {
 
 func (x *ListJobSchedulesRequest) Reset() {
 	*x = ListJobSchedulesRequest{}
-	mi := &file_jobs_proto_msgTypes[22]
+	mi := &file_jobs_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2230,7 @@ func (x *ListJobSchedulesRequest) String() string {
 func (*ListJobSchedulesRequest) ProtoMessage() {}
 
 func (x *ListJobSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[22]
+	mi := &file_jobs_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2243,7 @@ func (x *ListJobSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListJobSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{22}
+	return file_jobs_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListJobSchedulesRequest) GetJob() string {
@@ -1997,7 +2277,7 @@ type ListJobSchedulesResponse struct {
 
 func (x *ListJobSchedulesResponse) Reset() {
 	*x = ListJobSchedulesResponse{}
-	mi := &file_jobs_proto_msgTypes[23]
+	mi := &file_jobs_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2289,7 @@ func (x *ListJobSchedulesResponse) String() string {
 func (*ListJobSchedulesResponse) ProtoMessage() {}
 
 func (x *ListJobSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[23]
+	mi := &file_jobs_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2302,7 @@ func (x *ListJobSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListJobSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{23}
+	return file_jobs_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListJobSchedulesResponse) GetSchedules() []*JobSchedule {
@@ -2051,7 +2331,7 @@ type ListJobRunsRequest struct {
 
 func (x *ListJobRunsRequest) Reset() {
 	*x = ListJobRunsRequest{}
-	mi := &file_jobs_proto_msgTypes[24]
+	mi := &file_jobs_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2343,7 @@ func (x *ListJobRunsRequest) String() string {
 func (*ListJobRunsRequest) ProtoMessage() {}
 
 func (x *ListJobRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[24]
+	mi := &file_jobs_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2356,7 @@ func (x *ListJobRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobRunsRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{24}
+	return file_jobs_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListJobRunsRequest) GetJob() string {
@@ -2118,7 +2398,7 @@ type ListJobRunsResponse struct {
 
 func (x *ListJobRunsResponse) Reset() {
 	*x = ListJobRunsResponse{}
-	mi := &file_jobs_proto_msgTypes[25]
+	mi := &file_jobs_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2410,7 @@ func (x *ListJobRunsResponse) String() string {
 func (*ListJobRunsResponse) ProtoMessage() {}
 
 func (x *ListJobRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[25]
+	mi := &file_jobs_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2423,7 @@ func (x *ListJobRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobRunsResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{25}
+	return file_jobs_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListJobRunsResponse) GetRuns() []*JobRun {
@@ -2173,13 +2453,14 @@ type JobWorkRequest struct {
 	Also           [][]byte               `protobuf:"bytes,2,rep,name=also,proto3" json:"also,omitempty"`                                            // IDs of runs that the orchestrator still has; listed in any state, if known
 	SchedulesAfter uint64                 `protobuf:"varint,3,opt,name=schedules_after,json=schedulesAfter,proto3" json:"schedules_after,omitempty"` // list only schedules with a higher place
 	Read           [][]byte               `protobuf:"bytes,4,rep,name=read,proto3" json:"read,omitempty"`                                            // IDs of runs whose request the scaler already has; it is omitted
+	KnowsBinding   bool                   `protobuf:"varint,5,opt,name=knows_binding,json=knowsBinding,proto3" json:"knows_binding,omitempty"`       // the scaler understands stored names; others get them without a namespace
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobWorkRequest) Reset() {
 	*x = JobWorkRequest{}
-	mi := &file_jobs_proto_msgTypes[26]
+	mi := &file_jobs_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2472,7 @@ func (x *JobWorkRequest) String() string {
 func (*JobWorkRequest) ProtoMessage() {}
 
 func (x *JobWorkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[26]
+	mi := &file_jobs_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2485,7 @@ func (x *JobWorkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWorkRequest.ProtoReflect.Descriptor instead.
 func (*JobWorkRequest) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{26}
+	return file_jobs_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JobWorkRequest) GetQueued() uint32 {
@@ -2235,6 +2516,13 @@ func (x *JobWorkRequest) GetRead() [][]byte {
 	return nil
 }
 
+func (x *JobWorkRequest) GetKnowsBinding() bool {
+	if x != nil {
+		return x.KnowsBinding
+	}
+	return false
+}
+
 type JobWorkResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	NowUnixMs int64                  `protobuf:"varint,1,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // the leader's clock
@@ -2245,13 +2533,15 @@ type JobWorkResponse struct {
 	// number.
 	Schedules     []*JobSchedule `protobuf:"bytes,3,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	ScheduleCount uint64         `protobuf:"varint,4,opt,name=schedule_count,json=scheduleCount,proto3" json:"schedule_count,omitempty"`
+	Binding       *JobBinding    `protobuf:"bytes,5,opt,name=binding,proto3" json:"binding,omitempty"`                 // if knows_binding was set
+	CanBind       bool           `protobuf:"varint,6,opt,name=can_bind,json=canBind,proto3" json:"can_bind,omitempty"` // there is no binding, but the next JobConfigure with namespaces creates it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobWorkResponse) Reset() {
 	*x = JobWorkResponse{}
-	mi := &file_jobs_proto_msgTypes[27]
+	mi := &file_jobs_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2263,7 +2553,7 @@ func (x *JobWorkResponse) String() string {
 func (*JobWorkResponse) ProtoMessage() {}
 
 func (x *JobWorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[27]
+	mi := &file_jobs_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2276,7 +2566,7 @@ func (x *JobWorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWorkResponse.ProtoReflect.Descriptor instead.
 func (*JobWorkResponse) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{27}
+	return file_jobs_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobWorkResponse) GetNowUnixMs() int64 {
@@ -2307,6 +2597,20 @@ func (x *JobWorkResponse) GetScheduleCount() uint64 {
 	return 0
 }
 
+func (x *JobWorkResponse) GetBinding() *JobBinding {
+	if x != nil {
+		return x.Binding
+	}
+	return nil
+}
+
+func (x *JobWorkResponse) GetCanBind() bool {
+	if x != nil {
+		return x.CanBind
+	}
+	return false
+}
+
 // JobsChanged tells the scalers that the job state has changed. If it is lost, the next poll finds the change.
 type JobsChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2317,7 +2621,7 @@ type JobsChanged struct {
 
 func (x *JobsChanged) Reset() {
 	*x = JobsChanged{}
-	mi := &file_jobs_proto_msgTypes[28]
+	mi := &file_jobs_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2633,7 @@ func (x *JobsChanged) String() string {
 func (*JobsChanged) ProtoMessage() {}
 
 func (x *JobsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_jobs_proto_msgTypes[28]
+	mi := &file_jobs_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2646,7 @@ func (x *JobsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsChanged.ProtoReflect.Descriptor instead.
 func (*JobsChanged) Descriptor() ([]byte, []int) {
-	return file_jobs_proto_rawDescGZIP(), []int{28}
+	return file_jobs_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobsChanged) GetIndex() uint64 {
@@ -2442,13 +2746,26 @@ const file_jobs_proto_rawDesc = "" +
 	"\apayload\x18\x03 \x01(\fR\apayload\x12\x1e\n" +
 	"\n" +
 	"attributes\x18\x04 \x01(\fR\n" +
-	"attributes\"\xdc\x01\n" +
+	"attributes\"\xcb\x02\n" +
 	"\fJobConfigure\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x121\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1d.slimfaas.v1.JobConfigurationR\x04jobs\x12 \n" +
 	"\vunavailable\x18\x03 \x01(\tR\vunavailable\x126\n" +
 	"\tschedules\x18\x04 \x03(\v2\x18.slimfaas.v1.JobScheduleR\tschedules\x12)\n" +
-	"\x10namespaces_apart\x18\x05 \x01(\bR\x0fnamespacesApart\"\x86\x01\n" +
+	"\x10namespaces_apart\x18\x05 \x01(\bR\x0fnamespacesApart\x12:\n" +
+	"\n" +
+	"namespaces\x18\x06 \x01(\v2\x1a.slimfaas.v1.JobNamespacesR\n" +
+	"namespaces\x121\n" +
+	"\abinding\x18\a \x01(\v2\x17.slimfaas.v1.JobBindingR\abinding\"\xa0\x01\n" +
+	"\rJobNamespaces\x12\x10\n" +
+	"\x03own\x18\x01 \x01(\tR\x03own\x12\x12\n" +
+	"\x04only\x18\x02 \x01(\tR\x04only\x121\n" +
+	"\x04jobs\x18\x03 \x03(\v2\x1d.slimfaas.v1.JobConfigurationR\x04jobs\x126\n" +
+	"\tschedules\x18\x04 \x03(\v2\x18.slimfaas.v1.JobScheduleR\tschedules\"G\n" +
+	"\n" +
+	"JobBinding\x12#\n" +
+	"\rown_namespace\x18\x01 \x01(\tR\fownNamespace\x12\x14\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\x86\x01\n" +
 	"\x10JobConfiguration\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12$\n" +
@@ -2491,14 +2808,26 @@ const file_jobs_proto_rawDesc = "" +
 	"callerKind\x124\n" +
 	"\bneighbor\x18\x05 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\":\n" +
 	"\x11GetJobRunResponse\x12%\n" +
-	"\x03run\x18\x01 \x01(\v2\x13.slimfaas.v1.JobRunR\x03run\"\x81\x01\n" +
+	"\x03run\x18\x01 \x01(\v2\x13.slimfaas.v1.JobRunR\x03run\"\xb1\x01\n" +
 	"\x0fListJobsRequest\x128\n" +
 	"\vcaller_kind\x18\x01 \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
 	"callerKind\x124\n" +
-	"\bneighbor\x18\x02 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\"`\n" +
+	"\bneighbor\x18\x02 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\x12.\n" +
+	"\x06lookup\x18\x03 \x01(\v2\x16.slimfaas.v1.JobLookupR\x06lookup\"L\n" +
+	"\tJobLookup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
+	"\x11caller_namespaces\x18\x02 \x03(\tR\x10callerNamespaces\"|\n" +
+	"\bJobMatch\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x19\n" +
+	"\bkey_name\x18\x02 \x01(\tR\akeyName\x12#\n" +
+	"\rhas_namesakes\x18\x03 \x01(\bR\fhasNamesakes\x12\x1e\n" +
+	"\n" +
+	"candidates\x18\x04 \x03(\tR\n" +
+	"candidates\"\x8d\x01\n" +
 	"\x10ListJobsResponse\x12*\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x16.slimfaas.v1.JobStatusR\x04jobs\x12 \n" +
-	"\vunavailable\x18\x02 \x01(\tR\vunavailable\"\x8a\x03\n" +
+	"\vunavailable\x18\x02 \x01(\tR\vunavailable\x12+\n" +
+	"\x05match\x18\x03 \x01(\v2\x15.slimfaas.v1.JobMatchR\x05match\"\x8a\x03\n" +
 	"\tJobStatus\x12/\n" +
 	"\x03job\x18\x01 \x01(\v2\x1d.slimfaas.v1.JobConfigurationR\x03job\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12)\n" +
@@ -2528,17 +2857,20 @@ const file_jobs_proto_rawDesc = "" +
 	"\x13ListJobRunsResponse\x12'\n" +
 	"\x04runs\x18\x01 \x03(\v2\x13.slimfaas.v1.JobRunR\x04runs\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x14\n" +
-	"\x05found\x18\x03 \x01(\bR\x05found\"y\n" +
+	"\x05found\x18\x03 \x01(\bR\x05found\"\x9e\x01\n" +
 	"\x0eJobWorkRequest\x12\x16\n" +
 	"\x06queued\x18\x01 \x01(\rR\x06queued\x12\x12\n" +
 	"\x04also\x18\x02 \x03(\fR\x04also\x12'\n" +
 	"\x0fschedules_after\x18\x03 \x01(\x04R\x0eschedulesAfter\x12\x12\n" +
-	"\x04read\x18\x04 \x03(\fR\x04read\"\xb9\x01\n" +
+	"\x04read\x18\x04 \x03(\fR\x04read\x12#\n" +
+	"\rknows_binding\x18\x05 \x01(\bR\fknowsBinding\"\x87\x02\n" +
 	"\x0fJobWorkResponse\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x01 \x01(\x03R\tnowUnixMs\x12'\n" +
 	"\x04runs\x18\x02 \x03(\v2\x13.slimfaas.v1.JobRunR\x04runs\x126\n" +
 	"\tschedules\x18\x03 \x03(\v2\x18.slimfaas.v1.JobScheduleR\tschedules\x12%\n" +
-	"\x0eschedule_count\x18\x04 \x01(\x04R\rscheduleCount\"#\n" +
+	"\x0eschedule_count\x18\x04 \x01(\x04R\rscheduleCount\x121\n" +
+	"\abinding\x18\x05 \x01(\v2\x17.slimfaas.v1.JobBindingR\abinding\x12\x19\n" +
+	"\bcan_bind\x18\x06 \x01(\bR\acanBind\"#\n" +
 	"\vJobsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index*\xb3\x01\n" +
 	"\vJobRunState\x12\x1d\n" +
@@ -2574,7 +2906,7 @@ func file_jobs_proto_rawDescGZIP() []byte {
 }
 
 var file_jobs_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_jobs_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_jobs_proto_goTypes = []any{
 	(JobRunState)(0),                 // 0: slimfaas.v1.JobRunState
 	(JobConcurrency)(0),              // 1: slimfaas.v1.JobConcurrency
@@ -2587,96 +2919,107 @@ var file_jobs_proto_goTypes = []any{
 	(*JobFire)(nil),                  // 8: slimfaas.v1.JobFire
 	(*JobCallback)(nil),              // 9: slimfaas.v1.JobCallback
 	(*JobConfigure)(nil),             // 10: slimfaas.v1.JobConfigure
-	(*JobConfiguration)(nil),         // 11: slimfaas.v1.JobConfiguration
-	(*JobSubmit)(nil),                // 12: slimfaas.v1.JobSubmit
-	(*JobBegin)(nil),                 // 13: slimfaas.v1.JobBegin
-	(*JobReport)(nil),                // 14: slimfaas.v1.JobReport
-	(*JobCancel)(nil),                // 15: slimfaas.v1.JobCancel
-	(*JobForget)(nil),                // 16: slimfaas.v1.JobForget
-	(*JobChangeRequest)(nil),         // 17: slimfaas.v1.JobChangeRequest
-	(*JobChangeResponse)(nil),        // 18: slimfaas.v1.JobChangeResponse
-	(*GetJobRunRequest)(nil),         // 19: slimfaas.v1.GetJobRunRequest
-	(*GetJobRunResponse)(nil),        // 20: slimfaas.v1.GetJobRunResponse
-	(*ListJobsRequest)(nil),          // 21: slimfaas.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),         // 22: slimfaas.v1.ListJobsResponse
-	(*JobStatus)(nil),                // 23: slimfaas.v1.JobStatus
-	(*ListJobSchedulesRequest)(nil),  // 24: slimfaas.v1.ListJobSchedulesRequest
-	(*ListJobSchedulesResponse)(nil), // 25: slimfaas.v1.ListJobSchedulesResponse
-	(*ListJobRunsRequest)(nil),       // 26: slimfaas.v1.ListJobRunsRequest
-	(*ListJobRunsResponse)(nil),      // 27: slimfaas.v1.ListJobRunsResponse
-	(*JobWorkRequest)(nil),           // 28: slimfaas.v1.JobWorkRequest
-	(*JobWorkResponse)(nil),          // 29: slimfaas.v1.JobWorkResponse
-	(*JobsChanged)(nil),              // 30: slimfaas.v1.JobsChanged
-	(CallerKind)(0),                  // 31: slimfaas.v1.CallerKind
-	(*OpResult)(nil),                 // 32: slimfaas.v1.OpResult
+	(*JobNamespaces)(nil),            // 11: slimfaas.v1.JobNamespaces
+	(*JobBinding)(nil),               // 12: slimfaas.v1.JobBinding
+	(*JobConfiguration)(nil),         // 13: slimfaas.v1.JobConfiguration
+	(*JobSubmit)(nil),                // 14: slimfaas.v1.JobSubmit
+	(*JobBegin)(nil),                 // 15: slimfaas.v1.JobBegin
+	(*JobReport)(nil),                // 16: slimfaas.v1.JobReport
+	(*JobCancel)(nil),                // 17: slimfaas.v1.JobCancel
+	(*JobForget)(nil),                // 18: slimfaas.v1.JobForget
+	(*JobChangeRequest)(nil),         // 19: slimfaas.v1.JobChangeRequest
+	(*JobChangeResponse)(nil),        // 20: slimfaas.v1.JobChangeResponse
+	(*GetJobRunRequest)(nil),         // 21: slimfaas.v1.GetJobRunRequest
+	(*GetJobRunResponse)(nil),        // 22: slimfaas.v1.GetJobRunResponse
+	(*ListJobsRequest)(nil),          // 23: slimfaas.v1.ListJobsRequest
+	(*JobLookup)(nil),                // 24: slimfaas.v1.JobLookup
+	(*JobMatch)(nil),                 // 25: slimfaas.v1.JobMatch
+	(*ListJobsResponse)(nil),         // 26: slimfaas.v1.ListJobsResponse
+	(*JobStatus)(nil),                // 27: slimfaas.v1.JobStatus
+	(*ListJobSchedulesRequest)(nil),  // 28: slimfaas.v1.ListJobSchedulesRequest
+	(*ListJobSchedulesResponse)(nil), // 29: slimfaas.v1.ListJobSchedulesResponse
+	(*ListJobRunsRequest)(nil),       // 30: slimfaas.v1.ListJobRunsRequest
+	(*ListJobRunsResponse)(nil),      // 31: slimfaas.v1.ListJobRunsResponse
+	(*JobWorkRequest)(nil),           // 32: slimfaas.v1.JobWorkRequest
+	(*JobWorkResponse)(nil),          // 33: slimfaas.v1.JobWorkResponse
+	(*JobsChanged)(nil),              // 34: slimfaas.v1.JobsChanged
+	(CallerKind)(0),                  // 35: slimfaas.v1.CallerKind
+	(*OpResult)(nil),                 // 36: slimfaas.v1.OpResult
 }
 var file_jobs_proto_depIdxs = []int32{
 	0,  // 0: slimfaas.v1.JobRun.state:type_name -> slimfaas.v1.JobRunState
-	31, // 1: slimfaas.v1.JobRun.caller_kind:type_name -> slimfaas.v1.CallerKind
-	12, // 2: slimfaas.v1.JobChange.submit:type_name -> slimfaas.v1.JobSubmit
-	13, // 3: slimfaas.v1.JobChange.begin:type_name -> slimfaas.v1.JobBegin
-	14, // 4: slimfaas.v1.JobChange.report:type_name -> slimfaas.v1.JobReport
-	15, // 5: slimfaas.v1.JobChange.cancel:type_name -> slimfaas.v1.JobCancel
-	16, // 6: slimfaas.v1.JobChange.forget:type_name -> slimfaas.v1.JobForget
+	35, // 1: slimfaas.v1.JobRun.caller_kind:type_name -> slimfaas.v1.CallerKind
+	14, // 2: slimfaas.v1.JobChange.submit:type_name -> slimfaas.v1.JobSubmit
+	15, // 3: slimfaas.v1.JobChange.begin:type_name -> slimfaas.v1.JobBegin
+	16, // 4: slimfaas.v1.JobChange.report:type_name -> slimfaas.v1.JobReport
+	17, // 5: slimfaas.v1.JobChange.cancel:type_name -> slimfaas.v1.JobCancel
+	18, // 6: slimfaas.v1.JobChange.forget:type_name -> slimfaas.v1.JobForget
 	10, // 7: slimfaas.v1.JobChange.configure:type_name -> slimfaas.v1.JobConfigure
 	5,  // 8: slimfaas.v1.JobChange.put:type_name -> slimfaas.v1.JobPut
 	7,  // 9: slimfaas.v1.JobChange.drop:type_name -> slimfaas.v1.JobDrop
 	8,  // 10: slimfaas.v1.JobChange.fire:type_name -> slimfaas.v1.JobFire
-	31, // 11: slimfaas.v1.JobSchedule.caller_kind:type_name -> slimfaas.v1.CallerKind
+	35, // 11: slimfaas.v1.JobSchedule.caller_kind:type_name -> slimfaas.v1.CallerKind
 	4,  // 12: slimfaas.v1.JobPut.schedules:type_name -> slimfaas.v1.JobSchedule
 	6,  // 13: slimfaas.v1.JobPut.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	31, // 14: slimfaas.v1.JobNeighbor.elsewhere:type_name -> slimfaas.v1.CallerKind
-	31, // 15: slimfaas.v1.JobDrop.caller_kind:type_name -> slimfaas.v1.CallerKind
+	35, // 14: slimfaas.v1.JobNeighbor.elsewhere:type_name -> slimfaas.v1.CallerKind
+	35, // 15: slimfaas.v1.JobDrop.caller_kind:type_name -> slimfaas.v1.CallerKind
 	6,  // 16: slimfaas.v1.JobDrop.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	12, // 17: slimfaas.v1.JobFire.run:type_name -> slimfaas.v1.JobSubmit
+	14, // 17: slimfaas.v1.JobFire.run:type_name -> slimfaas.v1.JobSubmit
 	1,  // 18: slimfaas.v1.JobFire.concurrency:type_name -> slimfaas.v1.JobConcurrency
 	9,  // 19: slimfaas.v1.JobFire.callback:type_name -> slimfaas.v1.JobCallback
-	11, // 20: slimfaas.v1.JobConfigure.jobs:type_name -> slimfaas.v1.JobConfiguration
+	13, // 20: slimfaas.v1.JobConfigure.jobs:type_name -> slimfaas.v1.JobConfiguration
 	4,  // 21: slimfaas.v1.JobConfigure.schedules:type_name -> slimfaas.v1.JobSchedule
-	31, // 22: slimfaas.v1.JobSubmit.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 23: slimfaas.v1.JobSubmit.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 24: slimfaas.v1.JobReport.run:type_name -> slimfaas.v1.JobRun
-	9,  // 25: slimfaas.v1.JobReport.callback:type_name -> slimfaas.v1.JobCallback
-	31, // 26: slimfaas.v1.JobCancel.caller_kind:type_name -> slimfaas.v1.CallerKind
-	9,  // 27: slimfaas.v1.JobCancel.callback:type_name -> slimfaas.v1.JobCallback
-	6,  // 28: slimfaas.v1.JobCancel.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	3,  // 29: slimfaas.v1.JobChangeRequest.changes:type_name -> slimfaas.v1.JobChange
-	32, // 30: slimfaas.v1.JobChangeResponse.results:type_name -> slimfaas.v1.OpResult
-	31, // 31: slimfaas.v1.GetJobRunRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 32: slimfaas.v1.GetJobRunRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 33: slimfaas.v1.GetJobRunResponse.run:type_name -> slimfaas.v1.JobRun
-	31, // 34: slimfaas.v1.ListJobsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 35: slimfaas.v1.ListJobsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	23, // 36: slimfaas.v1.ListJobsResponse.jobs:type_name -> slimfaas.v1.JobStatus
-	11, // 37: slimfaas.v1.JobStatus.job:type_name -> slimfaas.v1.JobConfiguration
-	2,  // 38: slimfaas.v1.JobStatus.begun:type_name -> slimfaas.v1.JobRun
-	4,  // 39: slimfaas.v1.JobStatus.schedules:type_name -> slimfaas.v1.JobSchedule
-	2,  // 40: slimfaas.v1.JobStatus.last_run:type_name -> slimfaas.v1.JobRun
-	31, // 41: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 42: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	4,  // 43: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	31, // 44: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 45: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 46: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
-	2,  // 47: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
-	4,  // 48: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	17, // 49: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
-	19, // 50: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
-	26, // 51: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
-	21, // 52: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
-	24, // 53: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
-	28, // 54: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
-	18, // 55: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
-	20, // 56: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
-	27, // 57: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
-	22, // 58: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
-	25, // 59: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
-	29, // 60: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
-	55, // [55:61] is the sub-list for method output_type
-	49, // [49:55] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	11, // 22: slimfaas.v1.JobConfigure.namespaces:type_name -> slimfaas.v1.JobNamespaces
+	12, // 23: slimfaas.v1.JobConfigure.binding:type_name -> slimfaas.v1.JobBinding
+	13, // 24: slimfaas.v1.JobNamespaces.jobs:type_name -> slimfaas.v1.JobConfiguration
+	4,  // 25: slimfaas.v1.JobNamespaces.schedules:type_name -> slimfaas.v1.JobSchedule
+	35, // 26: slimfaas.v1.JobSubmit.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 27: slimfaas.v1.JobSubmit.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 28: slimfaas.v1.JobReport.run:type_name -> slimfaas.v1.JobRun
+	9,  // 29: slimfaas.v1.JobReport.callback:type_name -> slimfaas.v1.JobCallback
+	35, // 30: slimfaas.v1.JobCancel.caller_kind:type_name -> slimfaas.v1.CallerKind
+	9,  // 31: slimfaas.v1.JobCancel.callback:type_name -> slimfaas.v1.JobCallback
+	6,  // 32: slimfaas.v1.JobCancel.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	3,  // 33: slimfaas.v1.JobChangeRequest.changes:type_name -> slimfaas.v1.JobChange
+	36, // 34: slimfaas.v1.JobChangeResponse.results:type_name -> slimfaas.v1.OpResult
+	35, // 35: slimfaas.v1.GetJobRunRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 36: slimfaas.v1.GetJobRunRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 37: slimfaas.v1.GetJobRunResponse.run:type_name -> slimfaas.v1.JobRun
+	35, // 38: slimfaas.v1.ListJobsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 39: slimfaas.v1.ListJobsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	24, // 40: slimfaas.v1.ListJobsRequest.lookup:type_name -> slimfaas.v1.JobLookup
+	27, // 41: slimfaas.v1.ListJobsResponse.jobs:type_name -> slimfaas.v1.JobStatus
+	25, // 42: slimfaas.v1.ListJobsResponse.match:type_name -> slimfaas.v1.JobMatch
+	13, // 43: slimfaas.v1.JobStatus.job:type_name -> slimfaas.v1.JobConfiguration
+	2,  // 44: slimfaas.v1.JobStatus.begun:type_name -> slimfaas.v1.JobRun
+	4,  // 45: slimfaas.v1.JobStatus.schedules:type_name -> slimfaas.v1.JobSchedule
+	2,  // 46: slimfaas.v1.JobStatus.last_run:type_name -> slimfaas.v1.JobRun
+	35, // 47: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 48: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	4,  // 49: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	35, // 50: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 51: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 52: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
+	2,  // 53: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
+	4,  // 54: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	12, // 55: slimfaas.v1.JobWorkResponse.binding:type_name -> slimfaas.v1.JobBinding
+	19, // 56: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
+	21, // 57: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
+	30, // 58: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
+	23, // 59: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
+	28, // 60: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
+	32, // 61: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
+	20, // 62: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
+	22, // 63: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
+	31, // 64: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
+	26, // 65: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
+	29, // 66: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
+	33, // 67: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
+	62, // [62:68] is the sub-list for method output_type
+	56, // [56:62] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_jobs_proto_init() }
@@ -2702,7 +3045,7 @@ func file_jobs_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_jobs_proto_rawDesc), len(file_jobs_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
