@@ -73,6 +73,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 	if run.GetEndedUnixMs() == 0 {
 		run.EndedUnixMs = now.UnixMilli()
 	}
+	run.Job = jobfsm.ListedNames(jobCatalog)(run.GetJob())
 	body, err := json.Marshal(job.StatusOf(run))
 	if err != nil { // cannot happen with strings and numbers
 		return nil, fmt.Errorf("encode a run's status: %w", err)
@@ -130,20 +131,16 @@ type callbackTarget struct{ function, path, namespace string }
 // parseCallbackTarget parses the JobCallbackFunction setting of the named job, which is "function" or
 // "function/path". If there is none, the result's function is empty.
 func parseCallbackTarget(jobCatalog *wire.JobConfigure, name string) (target callbackTarget, err error) {
-	for _, jobConfig := range jobCatalog.GetJobs() {
-		if jobConfig.GetName() != name {
-			continue
-		}
-		var configuration struct {
-			JobCallbackFunction string `json:"JobCallbackFunction"`
-		}
-		if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
-			return target, fmt.Errorf("read the configuration of job %s: %w", name, err)
-		}
-		function, path, _ := strings.Cut(configuration.JobCallbackFunction, "/")
-		return callbackTarget{function, "/" + path, jobConfig.GetNamespace()}, nil
+	jobConfig := findJobConfig(jobCatalog, name)
+	if jobConfig == nil {
+		return target, nil
 	}
-	return target, nil
+	configuration, err := parseJobConfig(jobConfig)
+	if err != nil {
+		return target, err
+	}
+	function, path, _ := strings.Cut(configuration.JobCallbackFunction, "/")
+	return callbackTarget{function, "/" + path, jobConfig.GetNamespace()}, nil
 }
 
 // resolveCallbackFunction returns the name of a job's callback function in the function table. The function

@@ -56,6 +56,8 @@ func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *w
 		if change.Report.GetRun().GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 			change.Report.Callback, err = s.buildJobCallback(ctx, change.Report.GetRun())
 		}
+	case *wire.JobChange_Configure:
+		err = s.admitCatalog(ctx, change.Configure)
 	case *wire.JobChange_Put:
 		return s.admitSchedulePut(change.Put), nil
 	case *wire.JobChange_Drop:
@@ -83,23 +85,24 @@ func (s *Service) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpRe
 	}
 	// kind is the class of the caller (internal, external or API key holder), which can depend on the job's
 	// namespace.
-	kind, visible := principalOf(submit).classifyForJob(catalog, findJobConfig(catalog, submit.GetJob()))
-	if !visible {
-		return jobNotFound(submit.GetJob())
+	jobConfig, kind, refusal := principalOf(submit).resolveForStart(catalog, submit.GetJob())
+	if refusal != nil {
+		return refusal
 	}
 	// Neighbor, the caller's namespaces, was needed only for the access check and is kept out of the Raft
 	// log.
 	submit.CallerKind, submit.Neighbor = kind, nil
-	return s.admitRun(catalog, submit, request, jobPermissionsOf(kind))
+	return s.admitRun(jobConfig, submit, request, jobPermissionsOf(kind))
 }
 
 // admitRun checks a request against the job's configuration and the quotas. caller is the submitter's
 // privilege level, which determines what the request may override. On success, admitRun replaces
 // submit.Request with the resulting run.
 func (s *Service) admitRun(
-	catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller,
+	jobConfig *wire.JobConfiguration, submit *wire.JobSubmit, request job.Request, caller job.Caller,
 ) (refusal *wire.OpResult) {
-	name, _, run, refusal := buildRun(catalog, submit.GetJob(), request, caller)
+	name := jobConfig.GetName()
+	_, run, refusal := buildRun(jobConfig, submit.GetJob(), request, caller)
 	if refusal != nil {
 		return refusal
 	}
@@ -161,56 +164,37 @@ func (s *Service) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.
 	return catalog, nil
 }
 
-// buildRun combines a request with the job's configuration. It returns the configuration's name, the
-// configuration and the run, or a refusal.
+// buildRun combines a request with the job's configuration. It returns the configuration and the run, or a refusal.
 func buildRun(
-	catalog *wire.JobConfigure, requestedName string, request job.Request, caller job.Caller,
-) (name string, c job.Configuration, run job.Run, refusal *wire.OpResult) {
-	name, c, err := parseJobConfig(catalog, requestedName)
+	jobConfig *wire.JobConfiguration, requestedName string, request job.Request, caller job.Caller,
+) (c job.Configuration, run job.Run, refusal *wire.OpResult) {
+	c, err := parseJobConfig(jobConfig)
 	if err != nil {
-		return "", c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
+		return c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
 	}
 	run, err = c.NewRun(request, caller)
 	if errors.Is(err, job.ErrPrivate) {
-		return "", c, run, jobNotFound(requestedName)
+		return c, run, jobNotFound(requestedName)
 	}
 	if err != nil {
-		return "", c, run, refusalf(wire.Code_CODE_INVALID, "%v", err)
+		return c, run, refusalf(wire.Code_CODE_INVALID, "%v", err)
 	}
-	return name, c, run, nil
+	return c, run, nil
 }
 
 func jobNotFound(name string) *wire.OpResult {
 	return refusalf(wire.Code_CODE_NOT_FOUND, "job %s not found", name)
 }
 
-// findJobConfig returns the configuration of the named job, falling back to the default configuration. It
-// returns nil if there is neither.
-func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfiguration {
-	for _, requestedName := range []string{name, job.DefaultConfigurationName} {
-		for _, jobConfig := range catalog.GetJobs() {
-			if jobConfig.GetName() == requestedName {
-				return jobConfig
-			}
-		}
-	}
-	return nil
-}
-
-// parseJobConfig decodes the configuration that findJobConfig selects, and returns it with its name.
-func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Configuration, error) {
-	jobConfig := findJobConfig(catalog, name)
-	if jobConfig == nil {
-		return "", job.Configuration{}, fmt.Errorf("job %s not found, and there is no fallback configuration %q",
-			name, job.DefaultConfigurationName)
-	}
+// parseJobConfig decodes a job's configuration. It fails if jobConfig is nil.
+func parseJobConfig(jobConfig *wire.JobConfiguration) (job.Configuration, error) {
 	var configuration job.Configuration
 	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
-		return "", configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", jobConfig.GetName(), err)
+		return configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", jobConfig.GetName(), err)
 	}
 	// Complete fills in the defaults and validates the configuration.
 	withDefaults, _ := configuration.Complete() // the error is ignored: it was validated when written
-	return jobConfig.GetName(), withDefaults, nil
+	return withDefaults, nil
 }
 
 // checkRunQuota returns a refusal if another run would exceed maxUnfinishedRuns, the job's quota, or the
@@ -268,6 +252,7 @@ func (s *Service) FindRun(ctx context.Context, r *wire.GetJobRunRequest) (run *w
 		stored := state.Run(raftcmd.ID(r.GetId()))
 		if stored != nil && principalOf(r).canSeeRuns(state.Config(), stored.GetJob(), r.GetJob()) {
 			run = runSummary(stored)
+			run.Job = jobfsm.ListedNames(state.Config())(run.GetJob())
 		}
 	})
 	return run, err
@@ -307,6 +292,7 @@ func runSummaries(runs []*wire.JobRun) []*wire.JobRun {
 	for i, run := range runs {
 		list[i] = runSummary(run)
 		list[i].OutputSeq = 0
+		list[i].Job = job.ShortName(run.GetJob()) // older edges derive the run's name from it
 	}
 	return list
 }
@@ -321,11 +307,8 @@ func (s *Service) ListRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wi
 	resp := &wire.ListJobRunsResponse{}
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		name := visibleJobName(state.Config(), r.GetJob(), principalOf(r))
-		// A removed job is found as long as it has runs to cancel.
-		stored := state.Jobs()[r.GetJob()]
-		hasUnfinishedRuns := stored != nil && stored.UnfinishedCount() > 0
-		if name == "" && hasUnfinishedRuns && principalOf(r).canSeeRuns(state.Config(), r.GetJob(), r.GetJob()) {
-			name = r.GetJob()
+		if name == "" {
+			name = findRemovedJob(state, r.GetJob(), principalOf(r))
 		}
 		resp.Found = name != ""
 		j := state.Jobs()[name]
@@ -351,6 +334,9 @@ func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(l
 
 // ListJobs lists the jobs that can be run.
 func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+	if r.GetLookup() != nil {
+		return s.lookUp(ctx, r)
+	}
 	resp := &wire.ListJobsResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
@@ -364,7 +350,7 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 		}
 		schedules := statusSchedulesByJob(state)
 		for _, jobConfig := range catalog.GetJobs() {
-			if visibleJobName(catalog, jobConfig.GetName(), principalOf(r)) == "" {
+			if !principalOf(r).canSeeJob(catalog, jobConfig) {
 				continue
 			}
 			status := &wire.JobStatus{Job: jobConfig, Schedules: schedules[jobConfig.GetName()]}
@@ -379,6 +365,7 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 	if err != nil {
 		return nil, err
 	}
+	listedName := jobfsm.ListedNames(catalog)
 	for _, status := range resp.GetJobs() {
 		fillScheduleDetails(catalog, status.GetSchedules())
 		// Report an invalid callback as one of the job's problems. The callback's function can be looked up
@@ -387,12 +374,16 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 		if err == nil && target.function != "" && s.config.Table.Synced() {
 			_, err = s.resolveCallbackFunction(target)
 		}
+		stored := status.GetJob()
+		status.Job = &wire.JobConfiguration{
+			Name: listedName(stored.GetName()), Namespace: stored.GetNamespace(), Configuration: stored.GetConfiguration(),
+			Problems: slices.Clone(stored.GetProblems()),
+		}
 		if err != nil {
-			original := status.GetJob()
-			status.Job = &wire.JobConfiguration{
-				Name: original.GetName(), Namespace: original.GetNamespace(), Configuration: original.GetConfiguration(),
-				Problems: append(slices.Clone(original.GetProblems()), err.Error()),
-			}
+			status.Job.Problems = append(status.Job.Problems, err.Error())
+		}
+		if status.GetLastRun() != nil {
+			status.LastRun.Job = status.GetJob().GetName()
 		}
 	}
 	return resp, nil

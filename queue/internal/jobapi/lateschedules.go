@@ -43,7 +43,12 @@ func (s *Service) LateSchedules(now time.Time) []*wire.LateSchedule {
 			progressList = collectProgress(state.Schedules(), state.Jobs())
 		}
 	})
-	return s.scheduleDueTimes.findLate(progressList, now)
+	late := s.scheduleDueTimes.findLate(progressList, now)
+	listedName := jobfsm.ListedNames(s.jobCatalog())
+	for _, schedule := range late {
+		schedule.Job = listedName(schedule.GetJob())
+	}
+	return late
 }
 
 // collectProgress copies the state of each schedule. In a schedule, Schedule is the JSON definition,

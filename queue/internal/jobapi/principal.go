@@ -58,29 +58,53 @@ func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 	}
 }
 
-// visibleJobName returns the name of the job configuration that applies to name: name itself, or that of the
-// default configuration. It returns "" if there is none or the caller may not see it.
-func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
-	resolvedName, configuration, err := parseJobConfig(catalog, name)
-	if err != nil {
-		return ""
-	}
-	kind, visible := caller.classifyForJob(catalog, findJobConfig(catalog, name))
-	if !visible || configuration.Visibility == job.Private && jobPermissionsOf(kind) == job.ExternalCaller {
-		return ""
-	}
-	return resolvedName
+// canSeeJob reports whether a job exists and is visible to the caller.
+func (p principal) canSeeJob(catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration) bool {
+	configuration, err := parseJobConfig(jobConfig)
+	kind, visible := p.classifyForJob(catalog, jobConfig)
+	return err == nil && visible && (configuration.Visibility == job.Public || jobPermissionsOf(kind) != job.ExternalCaller)
 }
 
-// canSeeRuns reports whether the caller sees the runs of jobName when it asks for the job requestedName. Runs
-// outlive their job. Its visibility and namespace are then unknown, so only callers that are internal in every
-// namespace see them.
-func (p principal) canSeeRuns(catalog *wire.JobConfigure, jobName, requestedName string) bool {
-	if findJobConfig(catalog, jobName).GetName() == jobName {
-		return visibleJobName(catalog, requestedName, p) == jobName
+// resolveForStart returns the job for which the caller asks for a run or a schedule, and the caller's kind for it.
+func (p principal) resolveForStart(
+	catalog *wire.JobConfigure, requestedName string,
+) (jobConfig *wire.JobConfiguration, kind wire.CallerKind, refusal *wire.OpResult) {
+	jobConfig = resolveJob(catalog, requestedName, p.namespaceScope.GetNamespaces())
+	kind, visible := p.classifyForJob(catalog, jobConfig)
+	switch {
+	case visible && jobConfig != nil:
+		return jobConfig, kind, nil
+	case visible && isPlainName(requestedName) && len(candidateJobs(catalog, requestedName)) == 0:
+		return nil, kind, refusalf(wire.Code_CODE_NOT_FOUND, "job %s not found, and there is no fallback configuration %q",
+			requestedName, job.DefaultConfigurationName)
 	}
+	return nil, kind, jobNotFound(requestedName)
+}
+
+// visibleJobName returns the stored name of the job that name means to the caller. It returns "" if there is none or
+// the caller may not see it.
+func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
+	jobConfig := resolveJob(catalog, name, caller.namespaceScope.GetNamespaces())
+	if !caller.canSeeJob(catalog, jobConfig) {
+		return ""
+	}
+	return jobConfig.GetName()
+}
+
+// canSeeRuns reports whether the caller sees a run of the job storedName when it asks for its ID under requestedName.
+// The ID tells namesakes apart, so a run's URL stays valid when one appears.
+func (p principal) canSeeRuns(catalog *wire.JobConfigure, storedName, requestedName string) bool {
+	if jobConfig := findJobConfig(catalog, storedName); jobConfig != nil {
+		return slices.Contains(candidateJobs(catalog, requestedName), jobConfig) && p.canSeeJob(catalog, jobConfig)
+	}
+	return p.canSeeRemovedJob(catalog, storedName, requestedName)
+}
+
+// canSeeRemovedJob is canSeeRuns for runs that have outlived their job. Only callers that are internal in every
+// namespace see them.
+func (p principal) canSeeRemovedJob(catalog *wire.JobConfigure, storedName, requestedName string) bool {
 	kind, visible := p.classifyForJob(catalog, nil)
-	return requestedName == jobName && visible && jobPermissionsOf(kind) == job.InternalCaller
+	return refersTo(catalog, requestedName, storedName) && visible && jobPermissionsOf(kind) == job.InternalCaller
 }
 
 // canSeeSchedule reports whether the caller sees schedule when it asks for the job requestedName.
@@ -93,15 +117,21 @@ func (p principal) canSeeRuns(catalog *wire.JobConfigure, jobName, requestedName
 func (p principal) canSeeSchedule(
 	catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string,
 ) bool {
-	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
+	name := schedule.GetJob()
+	isRequested := refersTo(catalog, requestedName, name)
+	if schedule.GetConfigured() || (name != resolvedName && !isRequested) {
 		return false
 	}
-	// findJobConfig falls back to the default configuration, which has another name.
-	jobConfig := findJobConfig(catalog, schedule.GetJob())
-	if jobConfig.GetName() != schedule.GetJob() {
-		jobConfig = nil // the job is gone, so its namespace is unknown
-	}
+	jobConfig := findJobConfig(catalog, name)
 	kind, visible := p.classifyForJob(catalog, jobConfig)
-	return visible && (resolvedName != "" || jobPermissionsOf(kind) != job.ExternalCaller) &&
-		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
+	switch {
+	case !visible, kind == wire.CallerKind_CALLER_KIND_OUTSIDE && schedule.GetCallerKind() != kind:
+		return false
+	case jobConfig != nil:
+		return jobConfig.GetName() == resolvedName
+	}
+	// The default job stands in for a removed one, but only in its own namespace.
+	binding := catalog.GetBinding()
+	hasStandIn := resolvedName != "" && job.NamespaceOf(binding, resolvedName) == job.NamespaceOf(binding, name)
+	return hasStandIn || jobPermissionsOf(kind) != job.ExternalCaller
 }

@@ -46,6 +46,7 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	if len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", "")) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a schedule key must have 16 bytes and at least one schedule")
 	}
+	requestedName := put.GetSchedules()[0].GetJob()
 	for i, sched := range put.GetSchedules() {
 		if len(sched.GetId()) != len(raftcmd.ID{}) {
 			return refusalf(wire.Code_CODE_INVALID, "a schedule ID must have 16 bytes")
@@ -61,21 +62,18 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		// Neighbor holds the Kubernetes namespaces that the caller belongs to. classifyForJob returns the
-		// caller's kind (how far it is trusted) for this job, which can depend on the job's namespace.
-		callerKind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.classifyForJob(catalog,
-			findJobConfig(catalog, sched.GetJob()))
-		if !visible {
-			return jobNotFound(sched.GetJob())
+		caller := principal{sched.GetCallerKind(), put.GetNeighbor()}
+		jobConfig, callerKind, refusal := caller.resolveForStart(catalog, sched.GetJob())
+		if refusal != nil {
+			return refusal
 		}
-		// The run is built only to validate it. name is that of the job configuration that applies, which may
-		// be the default one.
-		name, configuration, _, refusal := buildRun(catalog, sched.GetJob(), schedule.Request, jobPermissionsOf(callerKind))
+		// The run is built only to validate it.
+		configuration, _, refusal := buildRun(jobConfig, sched.GetJob(), schedule.Request, jobPermissionsOf(callerKind))
 		if refusal != nil {
 			return refusal
 		}
 		stored := &wire.JobSchedule{
-			Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: callerKind, Key: key,
+			Id: sched.GetId(), Job: jobConfig.GetName(), LastUnixMs: schedule.StartUnixMs(), CallerKind: callerKind, Key: key,
 		}
 		schedule.Since = "" // the start time is now stored as LastUnixMs, the latest due time that counts as handled
 		stored.Schedule, err = json.Marshal(configuration.StripDefaults(schedule))
@@ -92,6 +90,9 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 				existing = append(existing, publicScheduleCopy(sched))
 			}
 		})
+		if refusal := checkKeyNamespace(catalog, requestedName, put.GetSchedules()[0].GetJob(), existing); refusal != nil {
+			return refusal
+		}
 		linkReplacedSchedules(put.GetSchedules(), existing)
 	}
 	return s.checkScheduleQuota(put.GetSchedules(), existing)
@@ -189,8 +190,12 @@ func (s *Service) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpRes
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
 			catalog, caller := state.Config(), principalOf(drop)
-			isVisible = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(),
-				visibleJobName(catalog, drop.GetJob(), caller))
+			name := visibleJobName(catalog, drop.GetJob(), caller)
+			jobConfig := findJobConfig(catalog, sched.GetJob())
+			if jobConfig != nil && caller.canSeeRuns(catalog, sched.GetJob(), drop.GetJob()) {
+				name = jobConfig.GetName() // the ID tells namesakes apart
+			}
+			isVisible = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(), name)
 		}
 	})
 	if !isVisible {
@@ -246,14 +251,14 @@ func (s *Service) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (re
 	if refusal != nil {
 		return refusal, nil
 	}
-	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: sched.GetJob(), CallerKind: sched.GetCallerKind()}
-	refusal = s.admitRun(catalog, fire.GetRun(), schedule.Request, schedulePermissions(sched))
-	switch {
-	case refusal.GetCode() == wire.Code_CODE_NOT_FOUND:
-		refusal.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
-	// A different job name means that the job is gone and admitRun fell back to the default configuration.
-	case refusal == nil && fire.GetRun().GetJob() != sched.GetJob():
+	jobConfig := findJobConfig(catalog, sched.GetJob())
+	if jobConfig == nil {
 		return refusalf(wire.Code_CODE_UNAVAILABLE, "%s", missingJobDetail(sched)), nil
+	}
+	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: sched.GetJob(), CallerKind: sched.GetCallerKind()}
+	refusal = s.admitRun(jobConfig, fire.GetRun(), schedule.Request, schedulePermissions(sched))
+	if refusal.GetCode() == wire.Code_CODE_NOT_FOUND {
+		refusal.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may become public again
 	}
 	return refusal, nil
 }
@@ -303,7 +308,7 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 		name := sched.GetJob()
 		configuration, isCached := configurations[name]
 		if !isCached {
-			if resolvedName, parsed, err := parseJobConfig(catalog, name); err == nil && resolvedName == name {
+			if parsed, err := parseJobConfig(findJobConfig(catalog, name)); err == nil {
 				configuration = parsed
 			}
 			configurations[name] = configuration

@@ -10,6 +10,7 @@ import (
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -22,7 +23,15 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 	maxQueuedPerJob := int(min(r.GetQueued(), maxQueuedRunsPerJobForScaler))
 	var unknownActive, queued, requested []*wire.JobRun
 	positions := map[*wire.JobRun]int{} // position of each queued run within its job
+	needsShortNames := false
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
+		if r.GetKnowsBinding() {
+			resp.Binding = state.Config().GetBinding()
+		} else {
+			needsShortNames = state.Config().GetBinding() != nil
+		}
+		// An older scaler would start the runs of a job that it does not list in a namesake.
+		mayStart := func(name string) bool { return !needsShortNames || findJobConfig(state.Config(), name) != nil }
 		requestedIDs := r.GetAlso() // the field Also lists the runs that the scaler knows
 		isKnownToScaler := make(map[raftcmd.ID]bool, len(requestedIDs))
 		for _, id := range requestedIDs {
@@ -30,11 +39,16 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 				continue
 			}
 			isKnownToScaler[raftcmd.ID(id)] = true
-			if run := state.Run(raftcmd.ID(id)); run != nil {
+			run := state.Run(raftcmd.ID(id))
+			isRequeued := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
+			if run != nil && (!isRequeued || mayStart(run.GetJob())) {
 				requested = append(requested, runForScaler(run))
 			}
 		}
-		for _, j := range state.Jobs() {
+		for name, j := range state.Jobs() {
+			if !mayStart(name) {
+				continue
+			}
 			for i, run := range slices.Concat(j.Active, j.Queued[:min(maxQueuedPerJob, len(j.Queued))]) {
 				switch {
 				case isKnownToScaler[raftcmd.ID(run.GetId())]:
@@ -85,6 +99,12 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 	})
 	resp.Runs = slices.Concat(unknownActive, queued, requested)
 	slices.SortFunc(resp.Runs, compareRunOrder)
+	resp.CanBind = r.GetKnowsBinding() && resp.GetBinding() == nil && s.supportsBinding()
+	if needsShortNames {
+		for _, run := range resp.GetRuns() {
+			run.Job = job.ShortName(run.GetJob())
+		}
+	}
 	return resp, nil
 }
 

@@ -83,18 +83,28 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
 	if state == nil {
 		return snapshot
 	}
+	listedName := jobfsm.ListedNames(state.Config())
 	for _, jobConfig := range state.Config().GetJobs() {
-		snapshot.countsByJob[jobConfig.GetName()] = runCounts{} // start counters at 0, so that the first increase is visible
+		// Start counters at 0, so that the first increase is visible.
+		snapshot.countsByJob[listedName(jobConfig.GetName())] = runCounts{}
 	}
-	for name, j := range state.Jobs() {
-		snapshot.countsByJob[name] = runCounts{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
+	for storedName, j := range state.Jobs() {
+		name := listedName(storedName)
+		counts, isListed := snapshot.countsByJob[name] // removed jobs of several namespaces can share a name
+		if !isListed && name != job.ShortName(name) && j.UnfinishedCount()+len(j.Finished) == 0 {
+			continue // namespaces that come and go must not leave series behind
+		}
+		counts.Add(j.Counts)
+		counts.queued += len(j.Queued)
+		counts.running += len(j.Active)
+		snapshot.countsByJob[name] = counts
 	}
 	if !withSchedules {
 		return snapshot
 	}
 	for _, sched := range state.Schedules()[:min(maxScheduleSeries, len(state.Schedules()))] {
 		snapshot.schedules = append(snapshot.schedules, scheduleSnapshot{
-			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(),
+			job: listedName(sched.GetJob()), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(),
 			lastSuccessEndUnixMs: sched.GetSucceededUnixMs(), lastSuccessDueUnixMs: sched.GetDoneUnixMs(),
 			isLastRunActive: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
 		})

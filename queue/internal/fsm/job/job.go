@@ -36,9 +36,13 @@ const VersionIdempotencyKeys = 2
 // VersionCallbackAttributes is the first version in which a completion callback may have attributes.
 const VersionCallbackAttributes = 3
 
+// VersionNamespaces is the first version in which the configuration may have a wire.JobBinding. Older nodes store it
+// unchanged, but would drop it as leaders.
+const VersionNamespaces = 4
+
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
 var Kind = fsm.Kind{
-	Number: 1, Name: "job", Version: VersionCallbackAttributes, New: func() fsm.KindState { return newState() },
+	Number: 1, Name: "job", Version: VersionNamespaces, New: func() fsm.KindState { return newState() },
 }
 
 // Retention of finished runs and idempotency keys.
