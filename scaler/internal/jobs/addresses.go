@@ -66,12 +66,15 @@ func (t *leaderTerm) publishAddresses(
 		t.publishedAddresses = t.inheritedAddresses()
 	}
 	current := t.addressesByJob(jobs, observedRuns)
+	// Withdrawals come last, because the previous leader may have published the same runs under another name.
+	names := slices.Collect(maps.Keys(current))
 	for name := range t.publishedAddresses {
 		if _, ok := current[name]; !ok {
-			current[name] = runAddresses{}
+			names = append(names, name)
 		}
 	}
-	for name, latest := range current {
+	for _, name := range names {
+		latest := current[name]
 		if previous := t.publishedAddresses[name]; len(latest.runs) > 0 && previous.namespace == latest.namespace &&
 			slices.EqualFunc(previous.runs, latest.runs, func(a, b *wire.Replica) bool { return proto.Equal(a, b) }) {
 			continue

@@ -94,7 +94,22 @@ func (c *orchestratorCache) snapshot() (
 ) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.isSynced
+	jobs = maps.Clone(c.jobs)
+	maps.DeleteFunc(jobs, func(_ string, j orchestrator.Job) bool { return j.IsIgnored })
+	return jobs, maps.Clone(c.runs), c.jobsVersion, c.isSynced
+}
+
+// ignoredJobs returns why jobs are left out of a snapshot, by name.
+func (c *orchestratorCache) ignoredJobs() map[string][]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reasons := map[string][]string{}
+	for name, j := range c.jobs {
+		if j.IsIgnored {
+			reasons[name] = j.ConfigWarnings
+		}
+	}
+	return reasons
 }
 
 func isDeletedRun(_ string, run orchestrator.Run) bool { return run.IsDeleted }

@@ -110,6 +110,8 @@ type leaderTerm struct {
 	scheduleCursor        uint64                  // position of the last schedule read from the queue
 	blockedInstants       map[[16]byte]time.Time  // due instants that could not start a run yet, by schedule ID
 	publishedAddresses    map[string]runAddresses // last published, by job
+	binding               *wire.JobBinding        // nil unless jobs belong to namespaces
+	queueHasBinding       bool
 	requests              sync.WaitGroup
 	requestSlots          chan struct{}
 
@@ -176,7 +178,9 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		IsFunctionReady: t.IsFunctionReady, ImageBackoffs: t.imageBackoffs,
 	}
 	// Queued is the maximum number of queued runs to return per job.
-	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
+	request := &wire.JobWorkRequest{
+		Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor, KnowsBinding: t.binding != nil,
+	}
 	for name, configured := range jobs {
 		input.Jobs[name] = configured.Configuration
 		// NumberParallelJob is at most job.MaxParallelRuns, so the sum fits in a uint32.
@@ -198,6 +202,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if err != nil {
 		return 0, fmt.Errorf("read runs from the queue: %w", err)
 	}
+	t.adoptBinding(work)
 	records, cachedSpecs := map[string]*wire.JobRun{}, t.runSpecs
 	t.runSpecs = make(map[[16]byte]job.Run, len(work.GetRuns()))
 	for _, run := range work.GetRuns() {
@@ -217,6 +222,9 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		records[decoded.Name] = run
 	}
 	plan := NewPlan(input)
+	for function, name := range plan.Dependencies {
+		plan.Dependencies[function] = t.listedName(jobs, name)
+	}
 	t.SetDependencies(plan.Dependencies)
 	if err := t.executePlan(ctx, epoch, plan, input, records); err != nil {
 		return 0, err
@@ -283,18 +291,24 @@ func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error 
 func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
 	configure := &wire.JobConfigure{
 		Epoch: epoch, Unavailable: t.UnavailableReason, NamespacesApart: !t.NamespacesTrustEachOther,
+		Namespaces: t.jobScope(),
+	}
+	if scope := configure.GetNamespaces(); scope != nil {
+		t.binding = extendBinding(t.binding, jobs, scope.GetOwn())
 	}
 	totalScheduleBytes := 0
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		configured := jobs[name]
+		if t.binding != nil {
+			name = job.StoredName(t.binding, name, configured.Namespace)
+		}
 		schedules, scheduleBytes, err := encodeSchedules(name, configured.Configuration.Schedules)
 		if err != nil {
 			return err
 		}
 		totalScheduleBytes += scheduleBytes
-		if totalScheduleBytes <= maxSchedulesBytes {
-			configure.Schedules = append(configure.Schedules, schedules...)
-		} else {
+		if totalScheduleBytes > maxSchedulesBytes {
+			schedules = nil
 			t.Log.Error("job's schedules skipped: total size of all schedules exceeds the limit",
 				"job", name, "bytes", totalScheduleBytes, "limit", maxSchedulesBytes)
 		}
@@ -303,9 +317,16 @@ func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs 
 		if err != nil {
 			return fmt.Errorf("encode the configuration of job %s: %w", name, err)
 		}
-		configure.Jobs = append(configure.Jobs, &wire.JobConfiguration{
+		entry := &wire.JobConfiguration{
 			Name: name, Namespace: configured.Namespace, Configuration: encoded, Problems: configured.ConfigWarnings,
-		})
+		}
+		if rest := configure.GetNamespaces(); rest != nil && name != job.ShortName(name) {
+			rest.Jobs = append(rest.Jobs, entry)
+			rest.Schedules = append(rest.Schedules, schedules...)
+		} else {
+			configure.Jobs = append(configure.Jobs, entry)
+			configure.Schedules = append(configure.Schedules, schedules...)
+		}
 		for _, problem := range configured.ConfigWarnings {
 			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}

@@ -45,9 +45,10 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	jobs, observedRuns, _, _ := c.cache.snapshot()
 	maps.DeleteFunc(observedRuns, isDeletedRun)
 	lastPass := c.lastPass.Load()
+	name = c.resolveName(jobs, name)
 	configured, found := jobs[name]
 	e = Explanation{
-		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob,
+		Job: c.listedName(jobs, name), NumberParallelJob: configured.Configuration.NumberParallelJob,
 		DependsOn:           append([]string{}, configured.Configuration.DependsOn...),
 		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.ConfigWarnings...),
 		Leader: leader,

@@ -99,7 +99,7 @@ func encodeSchedules(
 		if err != nil {
 			return nil, 0, fmt.Errorf("encode a schedule of job %s: %w", jobName, err)
 		}
-		id := sha256.Sum256(append([]byte(jobName+"\x00"), encoded...))
+		id := sha256.Sum256(append([]byte(job.ShortName(jobName)+"\x00"), encoded...))
 		schedules = append(schedules, &wire.JobSchedule{
 			Id: id[:16], Job: jobName, Schedule: encoded, LastUnixMs: schedule.StartUnixMs(),
 		})

@@ -25,6 +25,13 @@ type Runner interface {
 	CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error
 }
 
+// NamespacedRunner is a Runner whose jobs belong to namespaces. It names those outside SlimFaas' own NAME.NAMESPACE, in
+// Job, Run and RunRequest.
+type NamespacedRunner interface {
+	// JobScope returns the namespace of SlimFaas, and the watched namespace if there is only one.
+	JobScope() (own, only string)
+}
+
 // OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
 // use.
 type OutputReader interface {
@@ -63,6 +70,7 @@ type Job struct {
 	Configuration  job.Configuration // with defaults filled in
 	ConfigWarnings []string          // invalid settings; the job still runs without them
 	ClaimedName    string            // the name that it takes if NameKeeper.SettleClaim grants it
+	IsIgnored      bool              // it cannot run, and is reported only for its ConfigWarnings
 }
 
 // RunRequest asks for a run.

@@ -194,7 +194,9 @@ func withRunLabels(labels map[string]string, request orchestrator.RunRequest, ow
 	if merged == nil {
 		merged = map[string]string{}
 	}
-	merged[labelInstallation], merged[labelJobName], merged[labelRunID] = ownNamespace, request.Job, request.ID
+	merged[labelInstallation] = ownNamespace
+	merged[labelJobName] = job.ShortName(request.Job)
+	merged[labelRunID] = request.ID
 	return merged
 }
 
@@ -247,7 +249,8 @@ func parseQuantities(quantities map[string]string) (corev1.ResourceList, error) 
 // endedAttempt is one terminated execution of a pod's main container.
 type endedAttempt struct {
 	podName             string
-	isPreviousContainer bool // the container has restarted since, so its log is the "previous" one
+	isPreviousContainer bool              // the container has restarted since, so its log is the "previous" one
+	memoryLimit         quantity.Quantity // zero if the Job sets none
 	corev1.ContainerStateTerminated
 }
 
@@ -260,6 +263,14 @@ func mainContainerName(j *batchv1.Job) string {
 	return j.Spec.Template.Spec.Containers[0].Name
 }
 
+// mainContainerLimits returns the resource limits of the first container in a Job's template.
+func mainContainerLimits(j *batchv1.Job) corev1.ResourceList {
+	if len(j.Spec.Template.Spec.Containers) == 0 {
+		return nil
+	}
+	return j.Spec.Template.Spec.Containers[0].Resources.Limits
+}
+
 // lastEndedAttempt returns the attempt of a run that terminated last, or nil if none has.
 func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt *endedAttempt) {
 	for _, pod := range pods {
@@ -267,7 +278,7 @@ func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt 
 		if status == nil {
 			continue
 		}
-		attempt := &endedAttempt{podName: pod.Name}
+		attempt := &endedAttempt{podName: pod.Name, memoryLimit: mainContainerLimits(j)[corev1.ResourceMemory]}
 		switch {
 		case status.State.Terminated != nil:
 			attempt.ContainerStateTerminated = *status.State.Terminated
@@ -428,7 +439,7 @@ func describeExit(e *endedAttempt) string {
 	text := fmt.Sprintf("exit status %d", e.ExitCode)
 	switch {
 	case e.Reason == "OOMKilled":
-		text = "killed for exceeding its memory limit (OOMKilled)"
+		text = "killed for exceeding its memory limit (OOMKilled)" + describeMemoryLimit(e.memoryLimit)
 	case e.Signal > 0:
 		text = "killed by signal: " + syscall.Signal(e.Signal).String()
 	case e.ExitCode > 128 && e.ExitCode <= 128+31:
@@ -438,6 +449,17 @@ func describeExit(e *endedAttempt) string {
 		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), maxDetailBytes)], "")
 	}
 	return text
+}
+
+func describeMemoryLimit(limit quantity.Quantity) string {
+	if limit.IsZero() {
+		return ""
+	}
+	text := ": the limit is " + limit.String()
+	if limit.String() == job.DefaultMemory {
+		text += ", SlimFaas' default for a job without resources"
+	}
+	return text + "; raise the job's resources.limits.memory"
 }
 
 // trimCronJob and trimJob are informer transforms that drop the fields the driver does not read.
@@ -454,8 +476,11 @@ func trimCronJob(object any) (any, error) {
 
 func trimJob(object any) (any, error) {
 	if j, ok := object.(*batchv1.Job); ok {
+		mainContainer := corev1.Container{
+			Name: mainContainerName(j), Resources: corev1.ResourceRequirements{Limits: mainContainerLimits(j)},
+		}
 		j.Spec = batchv1.JobSpec{
-			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainContainerName(j)}}}},
+			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{mainContainer}}},
 		}
 		j.Annotations = nil
 	}

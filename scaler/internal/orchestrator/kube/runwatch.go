@@ -269,10 +269,10 @@ func (s *jobWatchSession) publishSnapshot() {
 	defer s.runMu.Unlock()
 	names := map[string]bool{}
 	for name := range s.configuredJobs {
-		names[name] = true
+		names[s.jobName(s.defaultJobNamespace(), name)] = true
 	}
 	for _, c := range s.cronJobs {
-		names[c.Name] = true
+		names[s.jobName(c.Namespace, c.Name)] = true
 	}
 	var jobs []orchestrator.Job
 	for name := range names {
@@ -294,73 +294,13 @@ func (s *jobWatchSession) stopPublishing() {
 	s.snapshotDelivered, s.activeJobWatch = false, nil
 }
 
-// jobDefinition is a job together with the template for its runs.
-type jobDefinition struct {
-	orchestrator.Job
-	template *batchv1.JobTemplateSpec
-}
-
-// lookupJob finds a job by name. A CronJob in the scaler's own namespace takes precedence, then one in the
-// alphabetically first other namespace, then the job in configuredJobs. The exception is the name
-// job.Default, for which configuredJobs takes precedence. The caller holds runMu.
-func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
-	var chosen *batchv1.CronJob
-	duplicateCount := 0
-	for _, c := range s.cronJobs {
-		if c.Name != name {
-			continue
-		}
-		if chosen != nil {
-			duplicateCount++
-		}
-		if chosen == nil || c.Namespace == s.ownNamespace ||
-			chosen.Namespace != s.ownNamespace && c.Namespace < chosen.Namespace {
-			chosen = c
-		}
-	}
-	configuration, isConfigured := s.configuredJobs[name]
-	switch {
-	case chosen == nil && !isConfigured:
-		return jobDefinition{}, false
-	case chosen == nil || isConfigured && name == job.DefaultConfigurationName:
-		definition := jobDefinition{
-			Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration},
-		}
-		template, err := templateFromConfiguration(name, configuration)
-		if err != nil {
-			definition.ConfigWarnings = append(definition.ConfigWarnings, err.Error())
-			template = &batchv1.JobTemplateSpec{}
-		}
-		definition.template = template
-		return definition, true
-	}
-	definition := jobDefinition{
-		Job: orchestrator.Job{Name: name, Namespace: chosen.Namespace}, template: &chosen.Spec.JobTemplate,
-	}
-	definition.Configuration, definition.ConfigWarnings = configurationFromCronJob(chosen)
-	if duplicateCount > 0 {
-		definition.ConfigWarnings = append(definition.ConfigWarnings, fmt.Sprintf(
-			"%d other CronJobs with this name in other namespaces are ignored: the one in %s is used",
-			duplicateCount, chosen.Namespace))
-	}
-	return definition, true
-}
-
-// defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
-// and otherwise the first watched one.
-func (d *Driver) defaultJobNamespace() string {
-	if d.namespaces[0] == "" || slices.Contains(d.namespaces, d.ownNamespace) {
-		return d.ownNamespace
-	}
-	return d.namespaces[0]
-}
-
 // runState returns the state of a run, with its output if it has ended. It starts reading the output of a
 // newly ended attempt. The caller holds runMu.
 func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
 	run.Namespace = j.Namespace
+	run.Job = s.jobName(j.Namespace, run.Job)
 	run.Identity = s.claims.Load().identityOf(s.podsOfRun(j.Namespace, name)...)
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
@@ -417,15 +357,8 @@ func (s *jobWatchSession) putCronJob(c *batchv1.CronJob) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	old := s.cronJobs[key]
-	isJob := job.IsJob(c.Annotations)
-	if _, err := job.ParseName(c.Name); isJob && err != nil {
-		if old == nil {
-			s.log.Warn("CronJob ignored: its name is not a valid job name", "namespace", c.Namespace, "err", err)
-		}
-		isJob = false
-	}
 	switch {
-	case isJob:
+	case job.IsJob(c.Annotations):
 		s.cronJobs[key] = c
 		if old != nil && old.Generation == c.Generation && maps.Equal(old.Annotations, c.Annotations) {
 			return // only its status changed
@@ -435,7 +368,7 @@ func (s *jobWatchSession) putCronJob(c *batchv1.CronJob) {
 	default:
 		delete(s.cronJobs, key)
 	}
-	s.publishJob(c.Name)
+	s.publishJob(s.jobName(c.Namespace, c.Name))
 }
 
 func (s *jobWatchSession) removeCronJob(namespace, name string) {
@@ -443,7 +376,7 @@ func (s *jobWatchSession) removeCronJob(namespace, name string) {
 	defer s.runMu.Unlock()
 	if key := namespace + "/" + name; s.cronJobs[key] != nil {
 		delete(s.cronJobs, key)
-		s.publishJob(name)
+		s.publishJob(s.jobName(namespace, name))
 	}
 }
 
