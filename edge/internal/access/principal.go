@@ -14,6 +14,7 @@ type Settings struct {
 // A Directory is a read-only view of the addresses of replicas and job runs. *replica.Set implements it.
 type Directory interface {
 	Trusts(netip.Addr) bool
+	NamespacesOf(netip.Addr) []string
 	NamespacesTrusting(netip.Addr) []string
 	DataNamespaceOf(netip.Addr) (namespace string, ok bool)
 	StreamNamespaceOf(netip.Addr) (namespace string, found, ok bool)

@@ -35,6 +35,15 @@ func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wi
 	}
 }
 
+// JobLookup asks which job a name means to the principal. Its namespace selects among namesakes, and grants nothing.
+func (p *Principal) JobLookup(name string) *wire.JobLookup {
+	lookup := &wire.JobLookup{Name: name}
+	if p.directory != nil {
+		lookup.CallerNamespaces = p.directory.NamespacesOf(p.Addr)
+	}
+	return lookup
+}
+
 // StreamCaller describes the principal of an action on streams. ok is false if its namespace is not known.
 func (p *Principal) StreamCaller() (caller *wire.StreamCaller, ok bool) {
 	caller = &wire.StreamCaller{

@@ -33,6 +33,8 @@ type Routes struct {
 	GetRun       func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
 	ListRuns     func(context.Context, *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error)
 	ListJobs     func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error)
+	// LookUpJob is ListJobs for requests with a Lookup. If it is nil, names have no namespaces.
+	LookUpJob func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error)
 	// ListSchedules lists the schedules of a job.
 	ListSchedules func(context.Context, *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error)
 	LongPollSlots *quota.Pool // limits the requests that wait for a run to finish
@@ -44,20 +46,18 @@ type Routes struct {
 func Register(api *httpapi.API, routes Routes) {
 	routes.api = api
 	api.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		jobName, err := job.ParseName(info.Name)
+		ref, ok := routes.resolveJob(w, r, info)
 		switch {
-		case err != nil:
-			httpapi.WriteBadRequest(w, "The "+err.Error()+".")
+		case !ok:
 		case r.Method == http.MethodPost:
-			routes.submitRun(w, r, info, jobName)
+			routes.submitRun(w, r, info, ref)
 		default:
-			routes.listRuns(w, r, info, jobName)
+			routes.listRuns(w, r, info, ref.resolved)
 		}
 	})
 	api.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		jobName, err := job.ParseName(info.Name)
-		if err != nil {
-			httpapi.WriteBadRequest(w, "The "+err.Error()+".")
+		jobName, ok := routes.checkName(w, r, info)
+		if !ok {
 			return
 		}
 		id, err := callid.Parse(info.Params[0])
@@ -101,7 +101,7 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 }
 
 // submitRun enqueues a run. The queue validates the request against the job's configuration.
-func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, jobName string) {
+func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, ref jobRef) {
 	body, ok := readJSONBody(w, r, `{"Args":["42"]} or {}`)
 	if !ok {
 		return
@@ -118,7 +118,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
 	}
-	submit := &wire.JobSubmit{Id: id[:], Job: jobName, Request: body}
+	submit := &wire.JobSubmit{Id: id[:], Job: ref.resolved, Request: body}
 	submit.CallerKind, submit.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
@@ -158,7 +158,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 		}
 		w.Header()[message.HeaderCallID] = []string{id.String()}
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
-		w.Header().Set("Location", "/job/"+jobName+"/"+id.String())
+		w.Header().Set("Location", "/job/"+ref.requested+"/"+id.String())
 		w.WriteHeader(http.StatusAccepted)
 		_, _ = io.WriteString(w, `{"Id":"`+id.String()+`"}`) // fails only if the caller is gone
 	}

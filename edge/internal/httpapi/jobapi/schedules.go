@@ -23,20 +23,19 @@ import (
 
 func (j Routes) registerScheduleRoutes() {
 	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		jobName, err := job.ParseName(info.Name)
+		j.awaitCaller(r, info) // or else a new replica could not look up its private job
+		ref, ok := j.resolveJob(w, r, info)
 		switch {
-		case err != nil:
-			httpapi.WriteBadRequest(w, "The "+err.Error()+".")
+		case !ok:
 		case r.Method == http.MethodPost:
-			j.putSchedules(w, r, info, jobName)
+			j.putSchedules(w, r, info, ref)
 		default:
-			j.listSchedules(w, r, info, jobName)
+			j.listSchedules(w, r, info, ref.resolved)
 		}
 	})
 	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		jobName, err := job.ParseName(info.Name)
-		if err != nil {
-			httpapi.WriteBadRequest(w, "The "+err.Error()+".")
+		jobName, ok := j.checkName(w, r, info)
+		if !ok {
 			return
 		}
 		id, err := callid.Parse(info.Params[0])
@@ -54,7 +53,7 @@ type idResponse struct {
 
 // putSchedules atomically adds a schedule or a list of schedules. With an idempotency key, they replace any
 // schedules that were stored under the same key.
-func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, jobName string) {
+func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, ref jobRef) {
 	body, ok := readJSONBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
 	if !ok {
 		return
@@ -72,7 +71,7 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 		return
 	}
 	kind, neighbor := j.awaitCaller(r, info)
-	putChange, err := newJobPut(jobName, options.IdempotencyKey, schedules)
+	putChange, err := newJobPut(ref.keyName, options.IdempotencyKey, schedules)
 	if err != nil {
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
@@ -81,6 +80,7 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 	putChange.Neighbor = neighbor
 	ids := make([]idResponse, 0, len(schedules))
 	for _, entry := range putChange.GetSchedules() {
+		entry.Job = ref.resolved
 		entry.CallerKind = kind
 		ids = append(ids, idResponse{callid.ID(entry.GetId()).String()})
 	}
@@ -88,7 +88,7 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 	switch {
 	case err != nil:
 		problems := changeProblems("The queue did not confirm the schedule, so it may or may not exist. " +
-			"Check GET /job-schedules/" + jobName + " before you retry.")
+			"Check GET /job-schedules/" + ref.requested + " before you retry.")
 		problems.Unknown.Extra["ids"] = ids
 		j.writeQueueError(w, problems, err)
 	case result.GetCode() != wire.Code_CODE_OK:

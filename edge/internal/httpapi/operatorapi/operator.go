@@ -74,7 +74,7 @@ func Register(api *httpapi.API, o Routes) {
 		o.serveExplain(w, r, api.CanonicalFunctionName(info.Name))
 	})
 	api.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		name, err := job.ParseName(info.Params[0])
+		name, err := job.ParseReference(info.Params[0])
 		if info.Name+"/" != job.FunctionKeyPrefix || err != nil {
 			httpapi.Refuse(w, validate.NotFound())
 			return

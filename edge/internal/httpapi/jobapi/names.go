@@ -1,0 +1,90 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// jobRef is the job that a request's URL names.
+type jobRef struct {
+	requested string // as in the URL, in lower case
+	resolved  string // what to ask the queue for
+	keyName   string // see wire.JobMatch
+}
+
+// resolveJob finds the job that the URL's name means to the caller. On failure it writes the response. It grants
+// nothing: the queue authorizes the request that follows.
+func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) (ref jobRef, ok bool) {
+	name, match, ok := j.lookUpName(w, r, info)
+	if match.GetHasNamesakes() {
+		j.api.AwaitAddress(r, info) // a replica that has just started means the job of its own namespace
+		name, match, ok = j.lookUpName(w, r, info)
+	}
+	switch {
+	case !ok:
+		return ref, false
+	case len(match.GetCandidates()) > 0:
+		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The job name "+name+
+			" is ambiguous. Add the namespace: "+strings.Join(match.GetCandidates(), " or ")+"."))
+		return ref, false
+	case match.GetHasNamesakes() && match.GetJob() == "":
+		httpapi.Refuse(w, validate.NotFound())
+		return ref, false
+	}
+	ref = jobRef{requested: name, resolved: cmp.Or(match.GetJob(), name), keyName: cmp.Or(match.GetKeyName(), name)}
+	isDefaultJob := job.ShortName(ref.resolved) != job.ShortName(name)
+	if isDefaultJob && r.Method != http.MethodPost && !match.GetHasNamesakes() {
+		ref.resolved = name // also lists what a removed job of that name has left
+	}
+	return ref, true
+}
+
+// checkName validates the name in the URL of one run or schedule, whose ID tells namesakes apart. On failure it writes
+// the response.
+func (j Routes) checkName(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) (name string, ok bool) {
+	if name, err := job.ParseName(info.Name); err == nil {
+		return name, true
+	}
+	name, _, ok = j.lookUpName(w, r, info)
+	return name, ok
+}
+
+// lookUpName asks the queue about the URL's name. match is nil if jobs have no namespaces there. Only the names of
+// job.ParseName are valid then, because an older queue would run the default job for any other.
+func (j Routes) lookUpName(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo,
+) (name string, match *wire.JobMatch, ok bool) {
+	name, err := job.ParseReference(info.Name)
+	if err == nil && j.LookUpJob != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
+		defer cancel()
+		request := &wire.ListJobsRequest{Lookup: info.Caller.JobLookup(name)}
+		request.CallerKind, request.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
+		response, err := j.LookUpJob(ctx, request)
+		if err != nil {
+			var problems httpapi.QueueProblems
+			if r.Method == http.MethodPost || r.Method == http.MethodDelete {
+				problems.Unreachable = problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+					"Nothing was changed: "+httpapi.ReasonUnreachable)
+			}
+			j.writeQueueError(w, problems, err)
+			return "", nil, false
+		}
+		match = response.GetMatch()
+	}
+	if err == nil && match == nil {
+		_, err = job.ParseName(info.Name)
+	}
+	if err != nil {
+		httpapi.WriteBadRequest(w, "The "+err.Error()+".")
+	}
+	return name, match, err == nil
+}

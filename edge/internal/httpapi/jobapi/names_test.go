@@ -1,0 +1,58 @@
+package jobapi_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestRunIsSubmittedOnlyToMatchedJob(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name       string
+		match      *wire.JobMatch // nil from an older queue
+		wantStatus int
+		wantJob    string
+	}{
+		{"etl", nil, 202, "etl"},
+		{"etl.dev", nil, 400, ""},
+		{"ETL", &wire.JobMatch{Job: "etl.dev", HasNamesakes: true}, 202, "etl.dev"},
+		{"etl", &wire.JobMatch{HasNamesakes: true}, 404, ""},
+		{"etl", &wire.JobMatch{HasNamesakes: true, Candidates: []string{"etl.dev"}}, 409, ""},
+		{"etl.dev.x", &wire.JobMatch{}, 400, ""},
+	} {
+		fx := apitest.NewFixture(t)
+		submitted := ""
+		jobapi.Register(fx.API, jobapi.Routes{
+			Log: slog.New(slog.DiscardHandler),
+			LookUpJob: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+				if !slices.Contains(r.GetLookup().GetCallerNamespaces(), "default") ||
+					r.GetCallerKind() != wire.CallerKind_CALLER_KIND_OUTSIDE {
+					t.Errorf("an untrusted replica is described as %v", r)
+				}
+				return &wire.ListJobsResponse{Match: tc.match}, nil
+			},
+			ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+				submitted = changes[0].GetSubmit().GetJob()
+				return []*wire.OpResult{{Code: wire.Code_CODE_OK}}, nil
+			},
+		})
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/job/"+tc.name, strings.NewReader(`{}`))
+		r.Host = "e"
+		r.RemoteAddr = apitest.UntrustedPeer
+		r.Header.Set("Content-Type", "application/json")
+		w := httptest.NewRecorder()
+		fx.API.PublicHandler().ServeHTTP(w, r)
+		if w.Code != tc.wantStatus || submitted != tc.wantJob {
+			t.Errorf("%+v: got %d %s, and a run of %q", tc, w.Code, w.Body, submitted)
+		}
+	}
+}
