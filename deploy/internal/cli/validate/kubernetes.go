@@ -43,6 +43,7 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 		r.collectService(n)
 		return
 	}
+	r.checkCronJob(n)
 	var object struct {
 		APIVersion string `yaml:"apiVersion"`
 		Kind       string
