@@ -158,6 +158,7 @@ func (a *App) buildServers() {
 	jobapi.Register(api, jobapi.Routes{
 		ApplyChanges: a.queueClient.ChangeJobs, GetRun: a.queueClient.GetJobRun, ListRuns: a.queueClient.ListJobRuns,
 		ListJobs:      a.queueClient.ListJobs,
+		LookUpJob:     a.queueClient.ListJobs,
 		ListSchedules: a.queueClient.ListJobSchedules, LongPollSlots: longPollSlots, Log: a.log,
 	})
 	logapi.Register(api, logapi.Routes{
