@@ -163,6 +163,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if t.Runner != nil && !synced {
 		return pollInterval, t.reportUnavailable(ctx, epoch) // the first sync triggers another pass
 	}
+	t.qualifyRuns(observedRuns)
 	if err := t.publishAddresses(ctx, jobs, observedRuns); err != nil {
 		return 0, err
 	}

@@ -20,6 +20,18 @@ func (c *Controller) jobScope() *wire.JobNamespaces {
 	return &wire.JobNamespaces{Own: own, Only: only}
 }
 
+// qualifyRuns assigns each run to the job of the namespace in which it runs.
+func (c *Controller) qualifyRuns(runs map[string]orchestrator.Run) {
+	scope := c.jobScope()
+	if scope == nil {
+		return
+	}
+	for name, run := range runs {
+		run.Job = job.RelativeName(run.Job, run.Namespace, scope.GetOwn())
+		runs[name] = run
+	}
+}
+
 // extendBinding gives each unbound short name to the job that older releases choose: the one in SlimFaas' namespace, or
 // else in the alphabetically first. A queue with an older node knows only these jobs. A name is not passed on when its
 // job is removed, because the stored runs would go with it.

@@ -26,7 +26,7 @@ type Runner interface {
 }
 
 // NamespacedRunner is a Runner whose jobs belong to namespaces. It names those outside SlimFaas' own NAME.NAMESPACE, in
-// Job, Run and RunRequest.
+// Job and RunRequest. A Run has the short name and a Namespace.
 type NamespacedRunner interface {
 	// JobScope returns the namespace of SlimFaas, and the watched namespace if there is only one.
 	JobScope() (own, only string)

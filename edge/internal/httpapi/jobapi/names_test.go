@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +33,7 @@ func TestRunIsSubmittedOnlyToMatchedJob(t *testing.T) {
 		jobapi.Register(fx.API, jobapi.Routes{
 			Log: slog.New(slog.DiscardHandler),
 			LookUpJob: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
-				if !slices.Contains(r.GetLookup().GetCallerNamespaces(), "default") ||
+				if len(r.GetLookup().GetCallerNamespaces()) != 1 ||
 					r.GetCallerKind() != wire.CallerKind_CALLER_KIND_OUTSIDE {
 					t.Errorf("an untrusted replica is described as %v", r)
 				}

@@ -129,8 +129,7 @@ func (s *jobWatchSession) updateDeletedRun(name string) (run orchestrator.Run, o
 		return run, false
 	}
 	return orchestrator.Run{
-		Name: name, Job: s.jobName(deleted.namespace, deleted.job), Namespace: deleted.namespace,
-		Identity: identity, IsDeleted: true,
+		Name: name, Job: deleted.job, Namespace: deleted.namespace, Identity: identity, IsDeleted: true,
 	}, true
 }
 

@@ -38,7 +38,7 @@ func TestKilledRunNamesDefaultMemoryLimit(t *testing.T) {
 	c := testCronJob()
 	c.Spec.JobTemplate.Spec.Template.Spec.Containers[0].Resources = corev1.ResourceRequirements{}
 	configuration, _ := configurationFromCronJob(c)
-	j, err := buildJob(&c.Spec.JobTemplate, configuration, orchestrator.RunRequest{}, "sys")
+	j, err := buildJob(&c.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "run"}, "sys")
 	if err == nil {
 		_, err = trimJob(j)
 	}

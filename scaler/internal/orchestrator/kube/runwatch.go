@@ -300,7 +300,6 @@ func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
 	run.Namespace = j.Namespace
-	run.Job = s.jobName(j.Namespace, run.Job)
 	run.Identity = s.claims.Load().identityOf(s.podsOfRun(j.Namespace, name)...)
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
