@@ -83,7 +83,7 @@ parameters:
   event: {in: path, text: "The event's name, as listed in the subscribers' `SlimFaas/SubscribeEvents`."}
   callId: {in: path, text: "The call's ID, from the `SlimFaas-Element-Id` header."}
   status: {in: path, text: "`success` if the work succeeded. Any other value, such as `error`, fails the attempt."}
-  job: {in: path, text: The job's name.}
+  job: {in: path, text: "The job's name, or on Kubernetes `NAME.NAMESPACE`."}
   runId: {in: path, text: The ID of the job run.}
   scheduleId: {in: path, text: The schedule's ID.}
   id: {in: path, text: "The item's ID: 1 to 200 letters, digits, dots, underscores and hyphens."}

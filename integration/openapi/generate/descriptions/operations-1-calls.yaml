@@ -208,7 +208,7 @@ sections:
     responses:
       202: {text: The run is stored., json: Created, headers: [Location, SlimFaas-Element-Id, SlimFaas-Duplicate, Warning]}
     problems: [bad-request, invalid, not-found, body-too-large, not-json, idempotency-key-reused, full, unavailable,
-      outcome-unknown]
+      outcome-unknown, conflict]
     example: |
       curl -X POST http://127.0.0.1:30021/job/report -H 'Content-Type: application/json' -d '{"Args":["42"]}'
   - route: GET /job/{job}
@@ -217,7 +217,7 @@ sections:
     text: Lists the runs that have started, newest first, and then the queued runs.
     responses:
       200: {text: The runs., json: "[]JobRunSummary"}
-    problems: [bad-request, not-found, unavailable]
+    problems: [bad-request, not-found, conflict, unavailable]
   - route: GET /job/{job}/{runId}
     id: getJobRun
     summary: Get the state of a job run
@@ -256,7 +256,7 @@ sections:
         text: The ID, or an array of IDs if the body was an array.
         json: Created | []Created
         headers: [Warning]
-    problems: [invalid, bad-request, not-found, not-json, full, unavailable, outcome-unknown]
+    problems: [invalid, bad-request, not-found, conflict, not-json, full, unavailable, outcome-unknown]
     example: |
       curl -X POST http://127.0.0.1:30021/job-schedules/report -H 'Content-Type: application/json' \
         -d '{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris"}'
@@ -268,7 +268,7 @@ sections:
       annotations appear only in `/jobs/status`.
     responses:
       200: {text: The schedules., json: "[]Schedule"}
-    problems: [bad-request, not-found, unavailable]
+    problems: [bad-request, not-found, conflict, unavailable]
   - route: DELETE /job-schedules/{job}/{scheduleId}
     id: deleteJobSchedule
     summary: Delete a schedule
