@@ -39,6 +39,11 @@ e2e-kube-full: KUBE_TESTS += && cd ../helm && $(root)/bin/kube-helm.test -test.v
 # The test that uses this edge needs one without function ports.
 EDGE_WITHOUT_PORTS := e8beddc9
 e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
+# TestJobsStayInTheirNamespace upgrades from this release.
+WITHOUT_JOB_NAMESPACES := 4274c7bb
+e2e-kube-full: export E2E_TAG_WITHOUT_JOB_NAMESPACES := $(WITHOUT_JOB_NAMESPACES)
+e2e-kube-full: KUBE_IMAGES += $(foreach p,edge queue scaler, \
+  -image slimfaas/$(p):$(WITHOUT_JOB_NAMESPACES)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_JOB_NAMESPACES))/$(p))
 e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
 	@$(MAKE) e2e-kube-nodes
 # The other tests inspect the processes and files of a single node, so these get a cluster of their own.
@@ -52,6 +57,7 @@ e2e-kube-nodes: kube-packages build bin/helm kube-test-programs ## test on three
 	  $(root)/bin/kube-helm.test -test.v -test.timeout 1h -test.run "^TestMultiNode.*($(RUN:TestMultiNode%=%))"
 kube-last-release:
 	@integration/bench/base.sh $$(git rev-parse $(EDGE_WITHOUT_PORTS))
+	@integration/bench/base.sh $$(git rev-parse $(WITHOUT_JOB_NAMESPACES))
 bin/helm: FORCE
 	@cd integration/kube/helm && GOWORK=off go build -o $(root)/bin/helm helm.sh/helm/v3/cmd/helm && \
 	  GOWORK=off go test -c -o $(root)/bin/kube-helm.test .
