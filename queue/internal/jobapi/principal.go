@@ -62,7 +62,8 @@ func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 func (p principal) canSeeJob(catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration) bool {
 	configuration, err := parseJobConfig(jobConfig)
 	kind, visible := p.classifyForJob(catalog, jobConfig)
-	return err == nil && visible && (configuration.Visibility == job.Public || jobPermissionsOf(kind) != job.ExternalCaller)
+	return err == nil && visible &&
+		(configuration.Visibility == job.Public || jobPermissionsOf(kind) != job.ExternalCaller)
 }
 
 // resolveForStart returns the job for which the caller asks for a run or a schedule, and the caller's kind for it.
