@@ -5404,14 +5404,15 @@ type ProcessStatus struct {
 	Version            string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	NowUnixMs          int64                  `protobuf:"varint,3,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // by its own clock
 	Certificates       []*CertificateStatus   `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"`
-	Disk               *DiskStatus            `protobuf:"bytes,5,opt,name=disk,proto3" json:"disk,omitempty"`                                                       // queue nodes only
-	Access             *AccessSettings        `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`                                                   // edges only
-	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`             // only the leading scaler, once it has listed the workloads
-	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"` // scalers only
-	VanishedFunctions  []string               `protobuf:"bytes,72,rep,name=vanished_functions,json=vanishedFunctions,proto3" json:"vanished_functions,omitempty"`   // only the leading scaler: a note on each, for users
-	ServiceProblems    []*RoutedService       `protobuf:"bytes,30,rep,name=service_problems,json=serviceProblems,proto3" json:"service_problems,omitempty"`         // only the leading scaler
-	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                              // the scaler runs on Kubernetes
-	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                  // edges only: who last woke each function in a wake loop
+	Disk               *DiskStatus            `protobuf:"bytes,5,opt,name=disk,proto3" json:"disk,omitempty"`                                                                                                                // queue nodes only
+	Access             *AccessSettings        `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`                                                                                                            // edges only
+	ConfigWarnings     *ConfigWarnings        `protobuf:"bytes,7,opt,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`                                                                      // only the leading scaler, once it has listed the workloads
+	MissingPermissions []*MissingPermission   `protobuf:"bytes,8,rep,name=missing_permissions,json=missingPermissions,proto3" json:"missing_permissions,omitempty"`                                                          // scalers only
+	VanishedFunctions  []string               `protobuf:"bytes,72,rep,name=vanished_functions,json=vanishedFunctions,proto3" json:"vanished_functions,omitempty"`                                                            // only the leading scaler: a note on each, for users
+	ServiceProblems    []*RoutedService       `protobuf:"bytes,30,rep,name=service_problems,json=serviceProblems,proto3" json:"service_problems,omitempty"`                                                                  // only the leading scaler
+	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                                                                                       // the scaler runs on Kubernetes
+	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                                                                           // edges only: who last woke each function in a wake loop
+	StateHashes        map[uint64]uint64      `protobuf:"bytes,85,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // queue nodes only: of their recent states, by log index
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5526,6 +5527,13 @@ func (x *ProcessStatus) GetUsesRbac() bool {
 func (x *ProcessStatus) GetWakers() []*Client {
 	if x != nil {
 		return x.Wakers
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetStateHashes() map[uint64]uint64 {
+	if x != nil {
+		return x.StateHashes
 	}
 	return nil
 }
@@ -11278,7 +11286,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xda\x04\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xea\x05\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -11292,7 +11300,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x10service_problems\x18\x1e \x03(\v2\x1a.slimfaas.v1.RoutedServiceR\x0fserviceProblems\x12\x1b\n" +
 	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
 	"\x06wakers\x18\n" +
-	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\"}\n" +
+	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\x12N\n" +
+	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x1a>\n" +
+	"\x10StateHashesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"}\n" +
 	"\x11CertificateStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
 	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
@@ -11867,7 +11879,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -12016,13 +12028,14 @@ var file_slimfaas_proto_goTypes = []any{
 	(*EventShareReply)(nil),      // 144: slimfaas.v1.EventShareReply
 	(*EventResult)(nil),          // 145: slimfaas.v1.EventResult
 	nil,                          // 146: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 147: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 148: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 149: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 150: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 151: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 152: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 153: slimfaas.v1.ReadFileRequest
+	nil,                          // 147: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 148: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 149: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 150: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 151: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 152: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 153: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 154: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -12039,14 +12052,14 @@ var file_slimfaas_proto_depIdxs = []int32{
 	29,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	18,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	19,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	148, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	149, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	149, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	150, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	15,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	149, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	150, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
 	17,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	39,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	150, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	151, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 23: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 24: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -12100,117 +12113,118 @@ var file_slimfaas_proto_depIdxs = []int32{
 	85,  // 72: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
 	103, // 73: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
 	126, // 74: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	81,  // 75: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	84,  // 76: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	76,  // 77: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	86,  // 78: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	97,  // 79: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	98,  // 80: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	99,  // 81: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	104, // 82: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	82,  // 83: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	7,   // 84: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	102, // 85: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	105, // 86: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	103, // 87: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	101, // 88: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 89: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	108, // 90: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	108, // 91: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	107, // 92: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 93: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 94: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	105, // 95: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	106, // 96: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 97: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	147, // 98: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	99,  // 99: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	110, // 100: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	99,  // 101: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	109, // 102: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	100, // 103: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	104, // 104: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	100, // 105: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	99,  // 106: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	119, // 107: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	117, // 108: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	118, // 109: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	118, // 110: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	128, // 111: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	127, // 112: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	127, // 113: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	121, // 114: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	120, // 115: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	123, // 116: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	77,  // 117: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	126, // 118: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	99,  // 119: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	133, // 120: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	86,  // 121: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	132, // 122: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	151, // 123: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	131, // 124: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	130, // 125: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	135, // 126: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	134, // 127: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	66,  // 128: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	139, // 129: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	77,  // 130: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	152, // 131: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	143, // 132: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	145, // 133: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	68,  // 134: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	12,  // 135: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	32,  // 136: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	30,  // 137: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	52,  // 138: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	54,  // 139: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 140: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	62,  // 141: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	64,  // 142: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	56,  // 143: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	58,  // 144: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	67,  // 145: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	74,  // 146: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	75,  // 147: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	40,  // 148: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	148, // 149: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	153, // 150: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	111, // 151: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	87,  // 152: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	89,  // 153: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	90,  // 154: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	91,  // 155: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	93,  // 156: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	95,  // 157: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 158: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	33,  // 159: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	31,  // 160: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	53,  // 161: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	55,  // 162: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	61,  // 163: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	63,  // 164: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	65,  // 165: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	57,  // 166: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	59,  // 167: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	69,  // 168: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	129, // 169: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	76,  // 170: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	41,  // 171: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	150, // 172: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	41,  // 173: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	112, // 174: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	88,  // 175: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	92,  // 176: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	92,  // 177: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	92,  // 178: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	94,  // 179: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	96,  // 180: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	158, // [158:181] is the sub-list for method output_type
-	135, // [135:158] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	147, // 75: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	81,  // 76: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	84,  // 77: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	76,  // 78: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	86,  // 79: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	97,  // 80: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	98,  // 81: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	99,  // 82: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	104, // 83: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	82,  // 84: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	7,   // 85: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	102, // 86: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	105, // 87: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	103, // 88: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	101, // 89: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	8,   // 90: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	108, // 91: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	108, // 92: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	107, // 93: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	9,   // 94: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	6,   // 95: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	105, // 96: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	106, // 97: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	10,  // 98: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	148, // 99: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	99,  // 100: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	110, // 101: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	99,  // 102: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	109, // 103: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	100, // 104: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	104, // 105: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	100, // 106: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	99,  // 107: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	119, // 108: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	117, // 109: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	118, // 110: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	118, // 111: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	128, // 112: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	127, // 113: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	127, // 114: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	121, // 115: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	120, // 116: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	123, // 117: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	77,  // 118: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	126, // 119: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	99,  // 120: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	133, // 121: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	86,  // 122: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	132, // 123: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	152, // 124: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	131, // 125: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	130, // 126: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	135, // 127: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	134, // 128: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	66,  // 129: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	139, // 130: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	77,  // 131: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	153, // 132: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	143, // 133: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	145, // 134: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	68,  // 135: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	12,  // 136: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	32,  // 137: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	30,  // 138: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	52,  // 139: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	54,  // 140: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 141: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	62,  // 142: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	64,  // 143: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	56,  // 144: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	58,  // 145: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	67,  // 146: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	74,  // 147: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	75,  // 148: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	40,  // 149: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	149, // 150: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	154, // 151: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	111, // 152: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	87,  // 153: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	89,  // 154: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	90,  // 155: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	91,  // 156: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	93,  // 157: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	95,  // 158: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	13,  // 159: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	33,  // 160: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	31,  // 161: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	53,  // 162: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	55,  // 163: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	61,  // 164: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	63,  // 165: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	65,  // 166: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	57,  // 167: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	59,  // 168: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	69,  // 169: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	129, // 170: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	76,  // 171: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	41,  // 172: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	151, // 173: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	41,  // 174: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	112, // 175: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	88,  // 176: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	92,  // 177: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	92,  // 178: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	92,  // 179: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	94,  // 180: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	96,  // 181: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	159, // [159:182] is the sub-list for method output_type
+	136, // [136:159] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12270,7 +12284,7 @@ func file_slimfaas_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   137,
+			NumMessages:   138,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
