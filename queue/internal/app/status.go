@@ -14,5 +14,6 @@ func (a *App) processStatus() *wire.ProcessStatus {
 		UsedPercent: usage.UsedPercent, RejectPercent: usage.RejectCallsPercent,
 		Rejecting: usage.Level >= disk.LevelRejectCalls,
 	}
+	status.StateHashes = a.node.StateHashes()
 	return status
 }

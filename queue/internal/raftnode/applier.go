@@ -35,9 +35,10 @@ type applier struct {
 
 	// commitMu is held while the machine has applied entries that are not all in the store yet. Lock it
 	// before mu.
-	commitMu sync.Mutex
-	mu       sync.RWMutex // guards machine
-	machine  *fsm.Machine
+	commitMu     sync.Mutex
+	mu           sync.RWMutex // guards machine and recentHashes
+	machine      *fsm.Machine
+	recentHashes recentHashes
 
 	// failed is set after a fatal error. Nothing is applied or snapshotted after that.
 	failed atomic.Bool
@@ -182,6 +183,7 @@ func (a *applier) applyAndStore(
 				continue
 			}
 			entryResults, entryChanges, ops := a.machine.Apply(l.Index, batches[i])
+			a.recentHashes.record(a.machine)
 			results[i], changes[i] = entryResults, entryChanges
 			// Listeners take nil to mean that the whole state was replaced.
 			if changes[i] == nil {
@@ -277,6 +279,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	}
 	a.mu.Lock()
 	a.machine = restoredMachine
+	clear(a.recentHashes[:])
 	a.mu.Unlock()
 	a.logGrowth.reset()
 	a.membershipVersion.Store(0)

@@ -62,6 +62,9 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 	g.node.peerCoordinator.withAdmission(func(adm *admission.Node) {
 		state, err = adm.State, adm.CheckIncoming(messageType, sender, g.diskHealth())
 	})
+	if err == nil {
+		err = g.protectAppliedEntries(sender, message)
+	}
 	switch req := message.(type) {
 	case *raft.RequestVoteRequest:
 		if errors.Is(err, admission.ErrNoVote) {
@@ -126,16 +129,16 @@ func (g *admissionGate) rpcHeader() raft.RPCHeader {
 	}
 }
 
-// CheckCampaign implements transport.Gate. It returns an error if this node must not ask the given node for
-// its vote. A node with a full disk does not campaign if another could lead.
-func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
+// CheckCampaign implements transport.Gate. It returns an error if this node must not ask for votes.
+// A node with a full disk does not campaign if another could lead.
+func (g *admissionGate) CheckCampaign() error {
 	switch {
-	case !g.node.peerCoordinator.admissionState().MayVote():
+	case !g.node.peerCoordinator.admissionState().MayVote(), g.node.hasFailed.Load():
 		return admission.ErrNoVote
 	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peerCoordinator.hasVoterWithSpace():
 		return admission.ErrDiskFull
 	}
-	return g.CheckOutgoing(to)
+	return nil
 }
 
 // CheckOutgoing implements transport.Gate. It returns an error if nothing may be sent to the given node.

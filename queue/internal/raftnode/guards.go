@@ -94,7 +94,7 @@ func (n *Node) watchElections() {
 			return
 		}
 		term := n.raft.CurrentTerm()
-		if elections := term - previousTerm; elections >= tooManyElections {
+		if elections := term - previousTerm; elections >= tooManyElections && elections < admission.RestoreTermGap {
 			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, "+
 				"or raise QUEUE_ELECTION_TIMEOUT",
 				"elections", elections, "within", electionCountWindow.String(),
@@ -194,6 +194,9 @@ func (n *Node) AdmissionStatus() (mayVote bool, waitReason string) {
 		}
 		return false, "copying data from the leader"
 	case admission.Unconfirmed:
+		if n.peerCoordinator.countOtherVoters(func(peer *admission.Peer) bool { return peer.HasOtherHistory }) > 0 {
+			return false, "another node has a different history: start all nodes, so that a majority can decide"
+		}
 		return false, "waiting for a majority of nodes to confirm that the data directory is not an older copy"
 	default:
 		return true, ""

@@ -92,7 +92,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	if err := n.snapshots.VerifyRecord(); err != nil {
 		return withRejoinAdvice(err)
 	}
-	lastIndex, term, err := n.checksummedLog.Verify(n.snapshots)
+	lastIndex, term, err := n.verifyLogAndLoadHistory()
 	if err != nil {
 		return withRejoinAdvice(fmt.Errorf("reading the raft log: %w", err))
 	}

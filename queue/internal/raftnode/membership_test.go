@@ -471,14 +471,12 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 				c.kill(i)
 			}
 		}
-		for i := range c.configs { // to the original nodes, a restored directory is an outdated copy
-			if i > 0 {
-				c.configs[i].Dir = originalConfigs[i].Dir
-				c.start(i)
+		c.start(0)
+		for i := 1; i < len(c.configs); i++ { // the restored node has accepted a write, so it takes precedence
+			c.configs[i].Dir = originalConfigs[i].Dir
+			if err := c.startExpectingRejectedDir(i); !errors.Is(err, admission.ErrOtherHistory) {
+				t.Errorf("an old node beside a restored one: %v", err)
 			}
-		}
-		if err := c.startExpectingRejectedDir(0); !errors.Is(err, ErrRolledBackDir) {
-			t.Errorf("a restored node beside old ones: %v", err)
 		}
 	})
 }

@@ -72,6 +72,7 @@ type Node struct {
 	leaderChecks sharedLeaderChecks // lets concurrent reads share one check of leadership
 	membershipMu sync.Mutex         // serializes membership changes, including their I/O
 	damage       damageTracker
+	history      historyTracker
 
 	fatalErr  chan error // buffered; receives the first fatal error
 	failOnce  sync.Once
@@ -149,6 +150,8 @@ func Open(config Config) (_ *Node, err error) {
 	closers = append(closers, n.store.Close)
 	n.snapshots.StateStore = n.store
 	n.checksummedLog.BeforeCompact = n.prepareCompaction
+	n.checksummedLog.OnEntries = n.history.append
+	n.snapshots.OnReceived = n.history.resetToSnapshot
 	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, adviceForOpenError(config.Dir, err))
 	}
@@ -282,6 +285,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.batcher.abandonInFlight()
 	n.background.Wait()
 	n.peerCoordinator.saveRecords() // saves what this node remembers of the other members
+	n.saveHistory()
 	err = errors.Join(err, n.network.Close(), n.store.Close(), n.diskLog.Close())
 	n.recordIfDiskError(err)
 	return err

@@ -160,12 +160,14 @@ func (p *peerCoordinator) ownStatus() admission.Status {
 		ClusterID: n.clusterID(), State: p.admissionState().String(), DiskUsedPercent: space.UsedPercent,
 		DiskLevel: uint8(n.disk.Level()),
 		UnixMs:    n.config.Clock().UnixMilli(), Incarnation: n.incarnation, EncodingVersion: raftcmd.Version,
-		KindVersions: kindVersions(),
+		KindVersions: kindVersions(), History: n.currentHistory(),
 	}
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
 	// r is nil until Raft is running.
 	if r := n.addresses.raftInstance.Load(); r != nil {
 		s.Progress = admission.Progress{Term: r.CurrentTerm(), CommitIndex: r.CommitIndex()}
+		_, leader := r.LeaderWithID()
+		s.KnowsLeader = leader != ""
 	}
 	return s
 }
@@ -177,9 +179,11 @@ func (p *peerCoordinator) handleStatusRequest(req *raft.RequestPreVoteRequest) *
 	ownStatus := p.ownStatus()
 	// Tell the requester its role, such as voter, in this node's latest membership.
 	ownStatus.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
+	ownStatus.LeadsRecipient = p.node.leads(string(req.ID))
 	var peerStatus admission.Status
 	if err := json.Unmarshal(req.Addr, &peerStatus); err == nil {
-		if !peerStatus.IsOtherCluster(ownStatus) {
+		hasOtherHistory := p.compareHistories(string(req.ID), peerStatus, false)
+		if !hasOtherHistory && !peerStatus.IsOtherCluster(ownStatus) {
 			p.contacts.recordContact(string(req.ID))
 		}
 		p.pollFilter.recordRequest(string(req.ID), peerStatus)
@@ -330,6 +334,7 @@ func (p *peerCoordinator) pollPeer(ctx context.Context, name string) {
 
 // requestStatus sends ownStatus to m, which need not be a known member, and returns m's status.
 func (p *peerCoordinator) requestStatus(m Member, ownStatus admission.Status) (peerStatus admission.Status, err error) {
+	ownStatus.LeadsRecipient = p.node.leads(m.Name)
 	header := p.node.gate.rpcHeader()
 	header.Addr, _ = json.Marshal(ownStatus) // cannot fail with these fields
 	var response raft.RequestPreVoteResponse
@@ -357,6 +362,9 @@ func (p *peerCoordinator) pollPeerOnce(name string) error {
 		return err
 	}
 	roundTrip := p.node.config.Clock().Sub(sentAt)
+	if p.compareHistories(name, peerStatus, true) {
+		return admission.ErrHistoriesDiffer
+	}
 	var isNewlyForeign, isNewlySkewed bool
 	var skew time.Duration
 	p.withAdmission(func(adm *admission.Node) {
@@ -380,7 +388,7 @@ func (p *peerCoordinator) pollPeerOnce(name string) error {
 		p.node.fail(err)
 	case isNewlyForeign:
 		p.node.log.Error(
-			"member belongs to another cluster and is ignored: restore its own data directory, or have it rejoin",
+			"member belongs to another cluster and is ignored: check which of the two nodes has the wrong data directory",
 			"peer", name, "cluster", ownStatus.ClusterID, "says", peerStatus.ClusterID)
 	case isNewlySkewed:
 		p.node.log.Warn(
@@ -411,7 +419,8 @@ func (p *peerCoordinator) voterWithMostSpace() (name string) {
 				continue
 			}
 			peer := adm.Peers[voter]
-			if peer != nil && peer.HasResponded && peer.LastStatus.State == admission.Admitted.String() &&
+			if peer != nil && peer.HasResponded && !peer.HasOtherHistory &&
+				peer.LastStatus.State == admission.Admitted.String() &&
 				disk.Level(peer.LastStatus.DiskLevel) < disk.LevelTransferLeadership &&
 				peer.LastStatus.DiskUsedPercent < lowestUsedPercent {
 				name, lowestUsedPercent = voter, peer.LastStatus.DiskUsedPercent
@@ -432,7 +441,7 @@ func (p *peerCoordinator) diskLevelBlocksQuorum(level disk.Level) bool {
 	return len(others)+1-votersAtLevel < quorumSize
 }
 
-// savePeriodically saves the peer records and the cluster ID until ctx is done.
+// savePeriodically saves the peer records, the cluster ID and the history until ctx is done.
 func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 	tick := notify.NewTicker(peerSaveInterval)
 	defer tick.Stop()
@@ -446,6 +455,7 @@ func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 		if p.node.disk.Level() < disk.LevelHaltLog {
 			p.saveRecords()
 			p.node.recordClusterID()
+			p.node.saveHistory()
 		}
 	}
 }

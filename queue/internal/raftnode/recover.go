@@ -66,6 +66,9 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	if err != nil || len(snapshots) == 0 {
 		return nil, fmt.Errorf("looking for the recovered state: %w", errors.Join(err, ErrNoRaftLog))
 	}
+	if err := startNewHistory(dataDir.checksummedLog, snapshots[0].Index, snapshots[0].Term, time.Now()); err != nil {
+		return nil, err
+	}
 	identity := disk.Identity{NodeName: survivor.Name}
 	applier.readMachine(func(m *fsm.Machine) {
 		// The lost entries may have issued sequence numbers, which clients see as ETags and which must not be

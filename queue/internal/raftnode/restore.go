@@ -23,7 +23,7 @@ import (
 //
 // Nodes record each other's progress, to detect a data directory that was replaced by an older copy. A
 // restored directory gets a new ID and none of these records, so that the restored nodes do not reject each
-// other as such copies.
+// other as such copies. It begins a new history, which directories with later entries cannot join.
 func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
 ) (err error) {
@@ -71,8 +71,8 @@ func Restore(
 	if err != nil {
 		return err
 	}
-	if err := checksummedLog.SetUint64(keyCurrentTerm, term); err != nil {
-		return fmt.Errorf("writing the term: %w", err)
+	if err := startNewHistory(checksummedLog, index, term, time.Now()); err != nil {
+		return err
 	}
 	// New sequence numbers, which clients see as ETags, start above SequenceFloor, so that those issued after
 	// the backup was taken are not issued again.

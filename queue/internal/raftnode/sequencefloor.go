@@ -18,12 +18,15 @@ const (
 // one number per microsecond, so the floor exceeds every number issued so far, even those issued after an
 // earlier restore of the same backup.
 func chooseSequenceFloor(lastSequence uint64, now time.Time) uint64 {
-	floor := uint64(min(max(now.UnixMicro(), 0), maxSequenceFloor))
+	floor := clockFloor(now)
 	if floor <= lastSequence {
 		return lastSequence + fallbackSequenceJump
 	}
 	return floor
 }
+
+// clockFloor returns the time in Unix microseconds, limited to maxSequenceFloor.
+func clockFloor(now time.Time) uint64 { return uint64(min(max(now.UnixMicro(), 0), maxSequenceFloor)) }
 
 // SequenceFloor returns the number that new ETags must exceed because this node was restored or recovered, or
 // 0. Each node computes its own floor from its clock, so a floor must not be applied to the replicated state

@@ -167,7 +167,9 @@ func (n *Node) HandleStatusRequest(name string, ownStatus, peerStatus Status) (r
 		return Progress{}
 	}
 	rememberedProgress = peer.expectedProgress(peerStatus.Incarnation)
-	n.recordStatus(peer, peerStatus)
+	if !peer.HasOtherHistory {
+		n.recordStatus(peer, peerStatus)
+	}
 	return rememberedProgress
 }
 
@@ -202,8 +204,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 	// if this node sent the request in state Empty or AwaitingAdd (wasSentWhileEmpty), because the response
 	// then proves nothing about the data that it has now.
 	if (n.State == Unconfirmed || n.State == Admitted) && !ownStatus.wasSentWhileEmpty() &&
-		(peerStatus.RequesterProgress.CommitIndex > n.ProgressAtStart.CommitIndex ||
-			peerStatus.RequesterProgress.Term > n.ProgressAtStart.Term) {
+		n.hasLostProgress(ownStatus, peerStatus.RequesterProgress) {
 		return false,
 			fmt.Errorf("%s ends at entry %d of term %d, but %s recorded that %q had reached entry %d and term %d: %w. %s",
 				n.Dir, n.ProgressAtStart.CommitIndex, n.ProgressAtStart.Term, name, n.Name,
@@ -215,7 +216,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 	}
 	n.recordStatus(peer, peerStatus)
 	peer.LastStatus, peer.HasResponded, peer.InOtherCluster = peerStatus, true, false
-	// No logs are compared: a peer confirms this node's log by responding without failing the check above.
+	// A peer confirms this node's log by responding without failing CompareHistories or the check above.
 	peer.ConfirmedOurLog = peer.ConfirmedOurLog || !ownStatus.wasSentWhileEmpty()
 	return false, nil
 }
@@ -370,6 +371,7 @@ var (
 	ErrDiskFull             = errors.New("this node's disk is full")
 	ErrSingleNodeCluster    = errors.New("this node is a separate single-node cluster")
 	ErrOtherCluster         = errors.New("the other node belongs to another cluster")
+	ErrHistoriesDiffer      = errors.New("the two nodes have different histories")
 	ErrLeaderClusterUnknown = errors.New("the other node has not reported its cluster ID yet")
 	ErrLogUnconfirmed       = errors.New("this node has just started and is still checking its log")
 )
@@ -439,6 +441,8 @@ func (n *Node) CheckOutgoing(to string, health DiskHealth) error {
 		return ErrWriteStalled
 	case peer != nil && peer.InOtherCluster:
 		return ErrOtherCluster
+	case peer != nil && peer.HasOtherHistory:
+		return ErrHistoriesDiffer
 	}
 	return nil
 }

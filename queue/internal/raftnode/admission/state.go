@@ -61,6 +61,7 @@ var (
 	ErrForeignDir    = errors.New("the data directory belongs to another node")
 	ErrLostLog       = errors.New("the data directory has lost its raft log")
 	ErrRolledBackDir = errors.New("the data directory is an older copy")
+	ErrOtherHistory  = errors.New("the data directory has a different history")
 )
 
 // Suffrage is a node's role in the membership.
@@ -80,8 +81,12 @@ type Progress struct {
 	CommitIndex uint64 `json:"commit"` // index of the last committed entry on the node's disk
 }
 
-// max returns the higher term and the higher commit index of p and other.
+// max returns the higher term and the higher commit index of p and other. Progress from before a restore does not
+// count, because a restore sets the index back.
 func (p Progress) max(other Progress) Progress {
+	if IsAfterRestore(other.Term, p.Term) {
+		return other
+	}
 	return Progress{max(p.Term, other.Term), max(p.CommitIndex, other.CommitIndex)}
 }
 
@@ -106,6 +111,12 @@ type Status struct {
 	// RequesterSuffrage is the requester's role in the responder's latest membership. It is only set in
 	// responses.
 	RequesterSuffrage Suffrage `json:"asker,omitempty"`
+	// History outlines the node's log. Older releases omit it and the following fields.
+	History History `json:"history,omitzero"`
+	// KnowsLeader is set if the node leads or follows a leader.
+	KnowsLeader bool `json:"knows_leader,omitempty"`
+	// LeadsRecipient is set if the node leads a cluster of which the recipient is a member.
+	LeadsRecipient bool `json:"leads,omitempty"`
 }
 
 // hasNeverCommitted reports whether the node cannot have taken part in a commit, because it is empty or has
@@ -155,6 +166,7 @@ type Peer struct {
 	ReportedEmptyDir bool // it has reported an empty directory since this node started
 	ConfirmedOurLog  bool // it has confirmed that this node's log reaches as far as it remembers
 	InOtherCluster   bool // it reports a different cluster ID
+	HasOtherHistory  bool // its log conflicts with this node's
 
 	ClockSkew     time.Duration // how far its wall clock is ahead of this node's
 	IsClockSkewed bool          // ClockSkew is large enough for a warning

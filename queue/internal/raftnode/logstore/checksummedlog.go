@@ -60,6 +60,8 @@ type ChecksummedLog struct {
 	// BeforeCompact, if not nil, is called before the entries up to last are removed from the front of the
 	// log. It returns the index up to which they may actually be removed.
 	BeforeCompact func(last uint64) (uint64, error)
+	// OnEntries, if not nil, is called with the entries that Verify has read and with those that were appended.
+	OnEntries func(...*raft.Log)
 	// tailTruncated is set from the removal of entries at the end of the log until the next successful
 	// append. In between, Raft still remembers a removed entry as its last one, so it must not carry on if
 	// that append fails.
@@ -143,6 +145,14 @@ func (c *ChecksummedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raf
 
 // StoreLogs implements raft.LogStore. It does not change the given entries, because others read them at the same time.
 func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
+	err := c.storeWithChecksums(logs)
+	if err == nil && c.OnEntries != nil {
+		c.OnEntries(logs...)
+	}
+	return err
+}
+
+func (c *ChecksummedLog) storeWithChecksums(logs []*raft.Log) error {
 	withChecksums := make([]*raft.Log, len(logs))
 	copies := make([]raft.Log, len(logs))
 	for i, l := range logs {
@@ -299,6 +309,9 @@ func (c *ChecksummedLog) Verify(snapshots raft.SnapshotStore) (last, term uint64
 			return 0, 0, err
 		}
 		term = l.Term
+		if c.OnEntries != nil {
+			c.OnEntries(&l)
+		}
 	}
 	return last, term, nil
 }

@@ -42,6 +42,8 @@ type SnapshotStore struct {
 	StateStore *statestore.Store
 	// OnStateError is called when the state cannot be read for a lagging node. Raft then tries again.
 	OnStateError func(error)
+	// OnReceived, if not nil, is called when a snapshot from the leader has become the latest one.
+	OnReceived func(index, term uint64)
 
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
@@ -219,6 +221,9 @@ func (sink *snapshotSink) Close() error {
 	}
 	sink.finished = true
 	sink.err = sink.finish()
+	if sink.err == nil && sink.incoming != nil && sink.parent.OnReceived != nil {
+		sink.parent.OnReceived(sink.meta.Index, sink.meta.Term)
+	}
 	return sink.err
 }
 

@@ -22,6 +22,8 @@ type openGate struct{ Gate }
 
 func (openGate) CheckOutgoing(raft.ServerID) error { return nil }
 
+func (openGate) Handshake(raft.ServerID, raft.ServerAddress) error { return nil }
+
 // plainAddresses implements Members for a StreamLayer without TLS. Its addresses are just host:port, whereas
 // a real node packs several addresses into one. Its other methods must not be called.
 type plainAddresses struct{ MemberResolver }

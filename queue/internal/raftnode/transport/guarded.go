@@ -23,8 +23,10 @@ type Gate interface {
 	RejectIncoming(message any) (response any, err error)
 	// CheckOutgoing returns an error if nothing may be sent to the given node.
 	CheckOutgoing(to raft.ServerID) error
-	// CheckCampaign returns an error if the given node must not be asked for its vote.
-	CheckCampaign(to raft.ServerID) error
+	// Handshake contacts the given node, and returns an error if that fails or the node has a different history.
+	Handshake(to raft.ServerID, address raft.ServerAddress) error
+	// CheckCampaign returns an error if this node must not ask for votes.
+	CheckCampaign() error
 	// HandleStatusRequest responds to a status request, by which nodes exchange status reports. It is encoded
 	// as a pre-vote request for term 0, which Raft itself never sends.
 	HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse
@@ -51,6 +53,7 @@ type GuardedTransport struct {
 	raft            func() *raft.Raft // returns nil until Raft runs
 	electionTimeout time.Duration
 	incoming        chan raft.RPC
+	handshakes      handshakes
 	// failedRequests counts the heartbeats and other non-pipelined AppendEntries requests that failed.
 	failedRequests atomic.Uint64
 }
@@ -147,20 +150,24 @@ func (g *GuardedTransport) IsRoutineHeartbeat(term uint64) bool {
 func (g *GuardedTransport) RequestVote(
 	id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
-	if err := g.gate.CheckCampaign(id); err != nil {
+	if err := g.gate.CheckCampaign(); err != nil {
 		return err
 	}
-	return g.NetworkTransport.RequestVote(id, address, req, resp)
+	return g.send(id, address, req.Term, func() error {
+		return g.NetworkTransport.RequestVote(id, address, req, resp)
+	})
 }
 
 // RequestPreVote implements raft.WithPreVote.
 func (g *GuardedTransport) RequestPreVote(
 	id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	if err := g.gate.CheckCampaign(id); err != nil {
+	if err := g.gate.CheckCampaign(); err != nil {
 		return err
 	}
-	return g.NetworkTransport.RequestPreVote(id, address, req, resp)
+	return g.send(id, address, req.Term, func() error {
+		return g.NetworkTransport.RequestPreVote(id, address, req, resp)
+	})
 }
 
 // AppendEntries implements raft.Transport. It keeps redialing an unreachable member for which there are
@@ -176,11 +183,11 @@ func (g *GuardedTransport) AppendEntries(
 	// If req has as many entries as the library puts into one request, add further ones from LogStore.
 	g.extendBatch(req)
 	for {
-		if err := g.gate.CheckOutgoing(id); err != nil {
-			return err
-		}
-		sentAt := time.Now()
-		err := g.NetworkTransport.AppendEntries(id, address, req, resp)
+		var sentAt time.Time
+		err := g.send(id, address, req.Term, func() error {
+			sentAt = time.Now()
+			return g.NetworkTransport.AppendEntries(id, address, req, resp)
+		})
 		if err == nil {
 			g.Confirmations.Record(string(id), sentAt, req.Term, resp.Term)
 		} else {
@@ -222,8 +229,8 @@ func (g *GuardedTransport) InstallSnapshot(
 	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,
 ) error {
-	if err := g.gate.CheckOutgoing(id); err != nil {
-		return err
-	}
-	return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
+	g.handshakes.set(id, req.Term, false) // the recipient cannot tell from a snapshot whether it contains its entries
+	return g.send(id, address, req.Term, func() error {
+		return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
+	})
 }
