@@ -30,6 +30,7 @@ const (
 	SharedDNSName       Kind = "shared-dns-name"
 	KeepsWaking         Kind = "wake-loop"
 	NonVoter            Kind = "non-voter"
+	StateMismatch       Kind = "state-mismatch"
 )
 
 // Program is one of the programs of SlimFaas, as named in messages.
@@ -199,6 +200,7 @@ func checkQueue(in *Installation, _ time.Time) Check {
 	if (responding < total || in.QueueLeader == "") && !in.hasIssue(NodeDown) && !in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The edge could not reach every queue node, or an election is in progress."}
 	}
+	check.Issues = findStateMismatch(in)
 	for _, name := range in.NonVoters {
 		check.Notes = append(check.Notes, Issue{
 			Kind: NonVoter, Severity: Note, Text: fmt.Sprintf("Queue node %s is a non-voter.", name),
