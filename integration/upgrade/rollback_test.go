@@ -50,6 +50,12 @@ func TestRollbackRecipes(t *testing.T) {
 		waitForBodyContaining(r.Cluster, "/history/work", `"Total"`)
 		r.admin.MustRun("backup", r.backup)
 		r.restoreWithOldQueue()
+
+		// A single node takes its final backup after it has stopped, so that no write can follow.
+		r.storeDelayedCall()
+		r.Stop(syscall.SIGTERM)
+		r.admin.MustRun("backup", "--force", "--salvage", filepath.Join(r.State, "queue-0"), r.backup)
+		r.restoreStoppedNode()
 	})
 }
 
@@ -128,10 +134,14 @@ func (r *rollback) runOldQueue(args ...string) {
 
 func (r *rollback) restoreWithOldQueue() {
 	r.Stop(syscall.SIGTERM)
+	r.restoreStoppedNode()
+}
+
+func (r *rollback) restoreStoppedNode() {
 	if r.baseHas("move-aside") {
 		r.runOldQueue("restore", "--move-aside", r.backup)
 	} else {
-		harness.Must(r.t, os.Rename(filepath.Join(r.State, "queue-0"), filepath.Join(r.State, "moved")))
+		harness.Must(r.t, os.Rename(filepath.Join(r.State, "queue-0"), filepath.Join(r.t.TempDir(), "moved")))
 		r.runOldQueue("restore", r.backup)
 	}
 	r.binaries.Use(r.oldQueue, "queue-0")

@@ -32,7 +32,7 @@ which is not changed, and print what is lost.
 
 Examples:
   queue backup queue.backup
-  (umask 077; queue backup - > queue.backup)
+  (umask 077; queue backup - > queue.backup.new && mv queue.backup.new queue.backup)
   queue backup --salvage /data salvaged.backup
 `
 
@@ -40,6 +40,7 @@ const restoreHelp = `Restore FILE, or standard input for -, into the empty data 
 QUEUE_MEMBERS). Stop the cluster first, and restore the same FILE on every member of QUEUE_MEMBERS
 before starting any of them. Calls accepted after the backup are lost, and calls that finished after
 it run again. The installation keeps its ID, so never run it alongside the original.
+A member that misses the restore stops when it returns. Run "queue rejoin" on that member.
 
 With --move-aside, existing data is moved to a subdirectory before-restore-* once FILE is verified.
 
