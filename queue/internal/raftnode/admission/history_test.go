@@ -25,6 +25,7 @@ func TestCompareHistories(t *testing.T) {
 		return s
 	}
 	leading := func(s *Status) { s.LeadsRecipient = true }
+	following := func(s *Status) { s.KnowsLeader = true }
 	old := statusWithLog(3, 1, 2, 2)
 	forked := statusWithLog(3, 1, 2, 3)
 	restored := statusWithLog(3, 1, 2, restoredTerm)
@@ -43,7 +44,7 @@ func TestCompareHistories(t *testing.T) {
 		},
 		"leader has not committed its entry": {old, with(statusWithLog(2, 1, 2, 3), leading), true, true},
 		"neither has a leader":               {old, forked, true, false},
-		"both have a leader":                 {with(old, func(s *Status) { s.KnowsLeader = true }), with(forked, leading), true, false},
+		"both have a leader":                 {with(old, following), with(forked, leading), true, false},
 		"missed restore":                     {old, restored, true, true},
 		"leader has missed a restore":        {restored, with(old, leading), true, false},
 		"restore in the future":              {with(old, func(s *Status) { s.UnixMs -= 1000 }), restored, true, false},
