@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
@@ -19,7 +20,7 @@ func (a *App) serviceProblems() (problems []*wire.RoutedService) {
 	if !ok {
 		return nil
 	}
-	for _, service := range router.RoutedServices() {
+	for _, service := range slices.Concat(router.RoutedServices(), router.ServicesWithSelector()) {
 		if service.Problem != "" && len(problems) < maxReportedServices {
 			problems = append(problems, publisher.BuildService(service))
 		}

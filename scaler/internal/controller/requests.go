@@ -80,6 +80,9 @@ func (t *leaderTerm) planScaleUp(
 		t.Waker.WakeForLeader(f.Name)
 		return now.Add(time.Second)
 	}
+	if st.decisionInput.BlockingReplica != "" {
+		return now.Add(time.Second) // no event announces its exit deadline
+	}
 	t.scaleUps = append(t.scaleUps, scaleUp{f, st, current})
 	return time.Time{}
 }

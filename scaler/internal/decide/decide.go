@@ -120,6 +120,10 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		d.WhatWouldChangeIt = "scales up when there is capacity to schedule its replicas"
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
+	if d.Replicas > 0 && f.BlockingReplica != "" {
+		d.Reason += ", but its old replica " + f.BlockingReplica + " must exit first"
+		d.WhatWouldChangeIt = "starts when that replica has exited"
+	}
 	return d
 }
 
@@ -173,6 +177,14 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need),
 			WhatWouldChangeIt: ev.describeSleep(need, startCount, minReplicas, idleTimeout),
 		}
+	}
+	if f.StayAwakeReason != "" && f.RequestedReplicas > minReplicas {
+		d := Decision{
+			Replicas: f.RequestedReplicas, Reason: f.StayAwakeReason,
+			WhatWouldChangeIt: "stays awake until that changes, and then its idle timeout begins",
+		}
+		ev.applyAutoscaling(f, &d)
+		return d
 	}
 	if isIdle && f.RequestedReplicas > minReplicas {
 		startDeadline := latestTime(need.lastActivityAt, f.LastWakeRequestAt).Add(max(idleTimeout, f.effectiveStartTimeout()))

@@ -60,6 +60,10 @@ type Function struct {
 	StartTimeout time.Duration
 	// BusyReason describes work in its replicas that the orchestrator reports, such as a `docker exec`, or is empty.
 	BusyReason string
+	// StayAwakeReason is the orchestrator's reason why the idle timeout does not apply, or empty.
+	StayAwakeReason string
+	// BlockingReplica names an old replica that must exit before the function starts from zero, or is empty.
+	BlockingReplica string
 	// SetupError is the orchestrator's reason for HasInvalidConfig, if it has one.
 	SetupError string
 	// SchedulingFailure is why the orchestrator cannot schedule a replica, or empty.

@@ -21,12 +21,15 @@ type Orchestrator interface {
 	// Watch sends sink a full snapshot and then every change, until ctx is done. It reconnects by itself, and
 	// returns only ctx's error or an error that no retry could fix.
 	Watch(ctx context.Context, sink Sink) error
-	// Scale sets a function's replica count. It fails with *ConflictError, ErrStaleEpoch, ErrNotFound or
-	// ErrUnreachable.
+	// Scale sets a function's replica count. It fails with *ConflictError, ErrStaleEpoch, ErrNotFound,
+	// ErrUnreachable or ErrReplicaStopping.
 	Scale(ctx context.Context, request ScaleRequest) (ScaleResult, error)
 	// Wake scales a function from 0 to replicasAtStart. If the function already has replicas, Wake succeeds
 	// and changes nothing. It needs no epoch, because it never lowers the count. If the function is at 0 and
 	// ifRevision is neither empty nor current, Wake fails with *ConflictError.
+	//
+	// Replicas that share files must not overlap across a sleep. A driver either delays the new replica by itself, or
+	// sets Workload.WaitsForOldReplicas and fails with ErrReplicaStopping.
 	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (ScaleResult, error)
 }
 
@@ -86,6 +89,10 @@ type Workload struct {
 	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
 	NoScaleDownReason string
+	// StayAwakeReason says why the idle timeout does not apply, or is empty. Other scale-downs are not affected.
+	StayAwakeReason string
+	// WaitsForOldReplicas means that the workload cannot be scaled up from zero while it has a BlockingReplica.
+	WaitsForOldReplicas bool
 	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
@@ -133,6 +140,19 @@ type Workload struct {
 	SharesHostAddress bool
 
 	Replicas []Replica
+}
+
+// BlockingReplica returns the name of a replica that must exit before the workload is scaled up from zero, or "".
+func (w *Workload) BlockingReplica(now time.Time) string {
+	if !w.WaitsForOldReplicas || w.DesiredReplicas > 0 {
+		return ""
+	}
+	for i := range w.Replicas {
+		if w.Replicas[i].MayBeRunning(now) {
+			return w.Replicas[i].Name
+		}
+	}
+	return ""
 }
 
 // AmbiguousName is a DNS name that several Compose projects use on one network.
@@ -184,6 +204,8 @@ type Replica struct {
 	FailsToStart bool
 	// HasEnded is true for a replica that is still listed although all its processes have exited permanently.
 	HasEnded bool
+	// ExitDeadline is when a terminating replica is assumed to have exited even if it is still listed, or zero.
+	ExitDeadline time.Time
 	// AwaitsDisconnect is true for a terminating replica whose stop signal waits for the edges to close its connections.
 	AwaitsDisconnect bool
 	// IsLeaving is true if it AwaitsDisconnect because its function is being removed.
@@ -201,6 +223,11 @@ type Replica struct {
 	// Worker is set for a replica that is a worker: a process that opens a connection to an edge (the
 	// SlimFaas proxy) and receives calls over it. No orchestrator runs it, and it has no address.
 	Worker *Worker
+}
+
+// MayBeRunning reports whether the replica has neither ended nor passed its ExitDeadline.
+func (r *Replica) MayBeRunning(now time.Time) bool {
+	return !r.HasEnded && (r.ExitDeadline.IsZero() || now.Before(r.ExitDeadline))
 }
 
 // Worker names the edge that holds the connection of a worker.
@@ -259,6 +286,8 @@ var (
 	ErrNotFound = errors.New("the orchestrator has no such workload")
 	// ErrUnreachable means that no response arrived. The request may or may not have been applied.
 	ErrUnreachable = errors.New("the orchestrator did not respond")
+	// ErrReplicaStopping means that the workload stays at zero until an old replica has exited. The caller retries.
+	ErrReplicaStopping = errors.New("an old replica has not exited yet")
 	// ErrRefused means that the orchestrator rejected the request. The wrapping error says why.
 	ErrRefused = errors.New("the orchestrator rejected the request")
 )

@@ -21,6 +21,8 @@ type ServiceRouter interface {
 	SetHandover(hold.Handover)
 	// RoutedServices returns the Services that depend on SlimFaas, sorted by name. The caller must not modify them.
 	RoutedServices() []ServiceStatus
+	// ServicesWithSelector returns the Services that name a workload but still select pods, sorted by name.
+	ServicesWithSelector() []ServiceStatus
 }
 
 // ServiceStatus is the state of a Kubernetes Service that names a workload instead of selecting pods.

@@ -294,6 +294,14 @@ func (w *Waker) startDueWakes(
 		return w.pending[a].comparePriority(w.pending[b])
 	}) {
 		pw := w.pending[name]
+		if workloads.Functions[name].BlockingReplica(now) != "" {
+			// Renew the wake, because the old replica may take longer than WakeTTL to exit.
+			w.lastWakeAt[name] = now
+			pw.expiresAt = now.Add(decide.WakeTTL)
+			pw.wasAwake = false
+			nextDelay = min(nextDelay, maxBackoff)
+			continue
+		}
 		earliestSendAt := pw.retryAt
 		if !pw.succeededAt.IsZero() && pw.succeededRevision == workloads.Functions[name].Revision {
 			earliestSendAt = pw.succeededAt.Add(watchLagTimeout)
@@ -342,6 +350,7 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 		w.pending[f.Name] = pw
 	}
 	pw.inFlight = false
+	isRepetition := !pw.succeededAt.IsZero() && pw.succeededRevision == f.Revision // the watch is lagging
 	if err == nil {
 		pw.succeededAt, pw.succeededRevision, pw.backoff, pw.conflictRevision = now, f.Revision, 0, ""
 		delete(w.lastRefusal, f.Name)
@@ -356,9 +365,9 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 		}
 	}
 	w.mu.Unlock()
-	if err == nil {
+	if err == nil && !isRepetition {
 		w.Log.Info("raised", "fn", f.Name, "replicas", response.DesiredReplicas, "took", now.Sub(startedAt))
-	} else if ctx.Err() == nil {
+	} else if err != nil && ctx.Err() == nil {
 		w.Log.Warn("wake request failed; will retry", "fn", f.Name, "err", err)
 	}
 }

@@ -85,6 +85,9 @@ functions:
     command: [%[2]s/demo-function]
     health: {command: [test, -e, "%[3]s/gate"]}
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "0", SlimFaas/ReplicasAtStart: "2"}
+  writer:
+    command: [sh, -c, "trap 'sleep 0.5' TERM; %[2]s/demo-function & wait"]
+    annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "0", SlimFaas/ReplicasAtStart: "1"}
 jobs:
   echoes: {command: [%[2]s/demo-function, echo], annotations: {SlimFaas/Job: "true"}}
   fails: {command: [%[2]s/demo-function, fail, no such book], annotations: {SlimFaas/Job: "true"}}
@@ -156,7 +159,7 @@ func TestConformance(t *testing.T) {
 			Orchestrator:       newDriver(t, relay.Address, readToken(t, stateDir)),
 			OneReplicaFunction: "single", TwoReplicaFunction: "pair", LiveComponentName: "edge-0",
 			InterruptWatch: func() { relay.Cut(0) },
-			GatedFunction:  "gated",
+			GatedFunction:  "gated", SharedFilesFunction: "writer",
 			OpenReadinessGate: func(t *testing.T) {
 				if err := os.WriteFile(filepath.Join(stateDir, "gate"), nil, 0o600); err != nil {
 					t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -56,6 +57,8 @@ type workloadObject struct {
 	images          []string
 	namedPorts      []corev1.ContainerPort
 	usesHostNetwork bool
+	rollout         rolloutStatus
+	oldPodSelector  *metav1.LabelSelector // nil unless a wake waits for the old pods
 	// directAccessRefusal is the result of findDirectAccessRefusal. putObject sets it.
 	directAccessRefusal string
 }
@@ -198,6 +201,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		templateHash: templateHash(&d.Spec.Template), images: containerImages(d.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
 		namedPorts:        namedPorts(&d.Spec.Template.Spec), usesHostNetwork: d.Spec.Template.Spec.HostNetwork,
+		rollout: deploymentRollout(d), oldPodSelector: oldPodSelector(&d.Spec),
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
 		o.progressDeadline = time.Duration(*deadline) * time.Second
@@ -231,6 +235,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		templateHash: templateHash(&s.Spec.Template), images: containerImages(s.Spec.Template.Spec.Containers),
 		replicasOwnership: readReplicasOwnership(&s.ObjectMeta),
 		namedPorts:        namedPorts(&s.Spec.Template.Spec), usesHostNetwork: s.Spec.Template.Spec.HostNetwork,
+		rollout: statefulSetRollout(s),
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
 		o.deletesVolumesOnScaleDown = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
@@ -483,7 +488,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		CreatedAt:       o.createdAt,
 		DesiredReplicas: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
 		NoScaleDownReason: o.noScaleDownReason(), Images: o.images, SharesHostAddress: o.usesHostNetwork,
-		StopsUnreadyFirst: r.kind == kindDeployment,
+		StopsUnreadyFirst: r.kind == kindDeployment, WaitsForOldReplicas: o.oldPodSelector != nil,
 	}
 	w.ServicePorts, w.DriverWarnings = cluster.routing.describe(o)
 	if reason := cluster.routing.bypassReason(o); reason != "" {
@@ -518,6 +523,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		replica.Identity = cluster.claims.identityOf(pods[name].pod)
 		w.Replicas = append(w.Replicas, replica)
 	}
+	w.StayAwakeReason = cluster.stayAwakeReason(o, w.Replicas)
 	flagMissingPort(w.Replicas)
 	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
 		w.DriverWarnings = append(w.DriverWarnings,

@@ -134,7 +134,14 @@ func kubectl(t *testing.T, stdin string, args ...string) string {
 
 func TestConformance(t *testing.T) {
 	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
-		fixture, _ := newClusterFixture(t)
+		fixture, namespace := newClusterFixture(t)
+		fixture.SharedFilesFunction = "writer"
+		kubectl(t, strings.NewReplacer(
+			"terminationGracePeriodSeconds: 1", "volumes: [{name: data, hostPath: {path: /tmp}}]",
+			"          ports:", `          volumeMounts: [{name: data, mountPath: /data}]
+          lifecycle: {preStop: {sleep: {seconds: 2}}}
+          ports:`,
+		).Replace(fmt.Sprintf(deploymentManifest, namespace, "writer", 1, "")), "apply", "-f", "-")
 		return fixture
 	})
 }

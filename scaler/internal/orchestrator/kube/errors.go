@@ -24,7 +24,7 @@ func isRecoverableWatchError(err error) bool {
 // classifyScaleError wraps an API server error in the matching error of package orchestrator.
 func (d *Driver) classifyScaleError(err error, o *workloadObject) error {
 	switch {
-	case errors.Is(err, orchestrator.ErrRefused):
+	case errors.Is(err, orchestrator.ErrRefused), errors.Is(err, orchestrator.ErrReplicaStopping):
 		return err
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)

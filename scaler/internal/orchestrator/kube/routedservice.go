@@ -79,7 +79,7 @@ func serviceRefusal(spec *corev1.ServiceSpec) string {
 		return "it is headless, so callers would connect to an edge's address on the Service's own port, " +
 			"on which edges do not listen; annotate a Service that has a cluster IP instead"
 	case len(spec.Selector) > 0:
-		return "it has both a selector and " + function.AnnotationTargetFunction + "; remove one of them"
+		return "it " + selectorProblem + "; remove one of them"
 	}
 	return ""
 }

@@ -166,11 +166,14 @@ func (d *Driver) setReplicas(
 // written by hand, because a marshaled Scale omits a 0.
 //
 // Every change of replicas goes through patchScale, so this is where a scale-down is refused if it would make
-// Kubernetes delete a StatefulSet's volumes. The resourceVersion precondition ensures that the volume
-// retention policy checked here is still the current one.
+// Kubernetes delete a StatefulSet's volumes, and a wake while an old pod may still use its volumes. The
+// resourceVersion precondition ensures that the workload has not changed since these checks.
 func (d *Driver) patchScale(ctx context.Context, o *workloadObject, replicas int) (resourceVersion string, err error) {
 	if reason := o.noScaleDownReason(); reason != "" && replicas < o.replicas {
 		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, reason)
+	}
+	if err := d.confirmOldPodsExited(ctx, o); err != nil {
+		return "", err
 	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
 	var scale autoscalingv1.Scale

@@ -11,7 +11,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/hold"
 )
 
-const restoreSelector = "Restore its selector and remove " + function.AnnotationTargetFunction
+const (
+	restoreSelector = "Restore its selector and remove " + function.AnnotationTargetFunction
+	selectorProblem = "has both a selector and " + function.AnnotationTargetFunction
+)
 
 // serviceStatus is what a plan has found out about one Service. See orchestrator.ServiceStatus for the texts.
 type serviceStatus struct {
@@ -100,6 +103,36 @@ func (d *Driver) RoutedServices() []orchestrator.ServiceStatus {
 		return *services
 	}
 	return nil
+}
+
+// ServicesWithSelector implements orchestrator.ServiceRouter.
+func (d *Driver) ServicesWithSelector() (list []orchestrator.ServiceStatus) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cluster == nil {
+		return nil
+	}
+	for _, s := range d.cluster.routing.services {
+		if s.hasSelector {
+			list = append(list, orchestrator.ServiceStatus{
+				Name:    s.namespace + "/" + s.name,
+				Problem: selectorProblem + ", so it is not routed and the idle timeout of " + s.target.name + " does not apply",
+				Remedy:  "Remove one of them. If a Helm chart sets the selector, see docs/guides/third-party-charts.md.",
+			})
+		}
+	}
+	slices.SortFunc(list, func(a, b orchestrator.ServiceStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+// selectorReason returns why o must stay awake if a Service that names it still has a selector, and otherwise "".
+func (r *serviceRouting) selectorReason(o *workloadObject) string {
+	for _, s := range r.byTarget[objectName{o.namespace, o.name}] {
+		if s.hasSelector {
+			return "Service " + s.name + " " + selectorProblem + ", so its callers could not wake it; remove one of them"
+		}
+	}
+	return ""
 }
 
 // publishStatuses stores the result of a pass over the slices, and republishes the workloads for which it changed.

@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 
@@ -10,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -91,7 +93,7 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 }
 
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
-// postponed is true if one was skipped because mustStayAtZero returned true for it.
+// postponed is true if one was skipped because mustStayAtZero returned true for it, or an old pod is stopping.
 func (d *Driver) restoreWorkloads(
 	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
 ) (postponed bool, err error) {
@@ -108,6 +110,10 @@ func (d *Driver) restoreWorkloads(
 		cancel()
 		if apierrors.IsConflict(patchErr) {
 			continue // the watch is about to show the newer object, which starts another pass
+		}
+		if errors.Is(patchErr, orchestrator.ErrReplicaStopping) {
+			postponed = true
+			continue
 		}
 		if patchErr != nil {
 			err = fmt.Errorf("restore %s: %w", o.key(), patchErr)

@@ -17,9 +17,15 @@ func trimDeployment(object any) (any, error) {
 	if d, ok := object.(*appsv1.Deployment); ok {
 		d.Spec = appsv1.DeploymentSpec{
 			Replicas: d.Spec.Replicas, ProgressDeadlineSeconds: d.Spec.ProgressDeadlineSeconds,
-			Template: trimTemplate(&d.Spec.Template),
+			Template: trimTemplate(&d.Spec.Template), Paused: d.Spec.Paused, Selector: oldPodSelector(&d.Spec),
 		}
-		d.Status = appsv1.DeploymentStatus{Conditions: trimDeploymentConditions(d.Status.Conditions)}
+		if d.Spec.Selector != nil {
+			d.Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType // stands in for the dropped volumes
+		}
+		d.Status = appsv1.DeploymentStatus{
+			Replicas: d.Status.Replicas, UpdatedReplicas: d.Status.UpdatedReplicas,
+			Conditions: trimDeploymentConditions(d.Status.Conditions),
+		}
 		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
 		return d, nil
 	}
@@ -42,8 +48,9 @@ func trimStatefulSet(object any) (any, error) {
 		s.Spec = appsv1.StatefulSetSpec{
 			Replicas: s.Spec.Replicas, PodManagementPolicy: s.Spec.PodManagementPolicy, Template: trimTemplate(&s.Spec.Template),
 			PersistentVolumeClaimRetentionPolicy: s.Spec.PersistentVolumeClaimRetentionPolicy,
+			UpdateStrategy:                       s.Spec.UpdateStrategy,
 		}
-		s.Status = appsv1.StatefulSetStatus{}
+		s.Status = appsv1.StatefulSetStatus{UpdateRevision: s.Status.UpdateRevision}
 		trimWorkloadMeta(&s.ObjectMeta, s.Spec.Template.Annotations)
 		return s, nil
 	}
@@ -119,6 +126,8 @@ func trimPod(object any) (any, error) {
 		p.Labels = map[string]string{rolloutHashLabel: hash}
 	} else if job := p.Labels[labelJobName]; job != "" {
 		p.Labels = map[string]string{labelJobName: job}
+	} else if revision := p.Labels[appsv1.StatefulSetRevisionLabel]; revision != "" {
+		p.Labels = map[string]string{appsv1.StatefulSetRevisionLabel: revision}
 	} else {
 		p.Labels = nil
 	}

@@ -28,6 +28,9 @@ type Fixture struct {
 	// which a kubelet may otherwise never report. Leave it empty if the orchestrator always shows that state.
 	GatedFunction     string
 	OpenReadinessGate func(t *testing.T)
+	// SharedFilesFunction is like OneReplicaFunction, but its replicas write to the same files and are slow to stop.
+	// It defaults to OneReplicaFunction.
+	SharedFilesFunction string
 	// LiveComponentName optionally names one of SlimFaas's own processes that is alive.
 	LiveComponentName string
 	// VictimsAreHints means that the orchestrator may ignore which replicas a scale-down asks to stop (its
@@ -50,6 +53,7 @@ func Run(t *testing.T, newFixture func(t *testing.T) Fixture) {
 		"a stale epoch is refused":                 testStaleEpoch,
 		"victims are stopped first":                testVictimsStopFirst,
 		"scaling to zero stops every replica":      testScaleToZero,
+		"replicas that share files never overlap":  testNoOverlapAfterSleep,
 		"a broken watch resumes":                   testWatchResumes,
 		"replica output can be read":               testReplicaOutput,
 	} {
@@ -239,6 +243,33 @@ func testScaleToZero(t *testing.T, fixture Fixture, recorder *Recorder) {
 	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "no replica", func(w orchestrator.Workload) bool {
 		return w.DesiredReplicas == 0 && w.Revision == scaledDown.Revision && len(liveReplicaNames(w)) == 0
 	})
+}
+
+func testNoOverlapAfterSleep(t *testing.T, fixture Fixture, recorder *Recorder) {
+	name := cmp.Or(fixture.SharedFilesFunction, fixture.OneReplicaFunction)
+	isReady := func(w orchestrator.Workload) bool { return countReady(w) == 1 }
+	scaledUp := mustScale(t, fixture, name, 1, recorder.Get(t, name).Revision)
+	recorder.WaitForWorkload(t, name, "a ready replica", isReady)
+	mustScale(t, fixture, name, 0, scaledUp.Revision)
+	recorder.WaitForWorkload(t, name, "the stop to begin", func(w orchestrator.Workload) bool {
+		return len(liveReplicaNames(w)) == 0
+	})
+	testkit.Eventually(t, testkit.Deadline, "the wake is accepted", func() bool {
+		_, err := fixture.Orchestrator.Wake(t.Context(), name, "", 1)
+		if err != nil && !errors.Is(err, orchestrator.ErrReplicaStopping) {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
+	recorder.WaitForWorkload(t, name, "a new ready replica", isReady)
+	overlaps := func(w orchestrator.Workload) bool {
+		return len(liveReplicaNames(w)) > 0 && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+			return r.Phase == orchestrator.TerminatingOrFailed && !r.HasEnded
+		})
+	}
+	if recorder.EverMatched(name, overlaps) {
+		t.Error("a new replica was created before the old one had exited")
+	}
 }
 
 func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
