@@ -213,6 +213,7 @@ func (t *leaderTerm) decisionInputs(
 			ReplicaOverride:   t.queueState.overrides[name],
 			DeployedAt:        fn.DeployedAt,
 			BusyReason:        fn.BusyReason, SetupError: cmp.Or(fn.SetupErrors...),
+			StayAwakeReason: fn.StayAwakeReason, BlockingReplica: fn.BlockingReplica(now),
 		}
 		// Paused means that an operator holds the function at zero replicas. It is unrelated to freezing a
 		// container.
@@ -263,7 +264,7 @@ func (t *leaderTerm) decisionInputs(
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
 		// idle time. So does one that started while SlimFaas was down.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, maxTime(fn.ScaledFromZeroAt, fn.StartedUnseenAt))
-		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.BypassEndedAt)
+		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.KeptAwakeUntil)
 		// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
 		// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
 		// an absent worker or a paused function for days. The next leader sees them in the queue, so their

@@ -179,7 +179,7 @@ func TestIdleTimeoutRestartsWhenBypassEnds(t *testing.T) {
 		for _, isBypassed := range []bool{true, false, false} {
 			s.WorkloadChanged(orchestrator.Workload{Key: "db", Name: "db", DesiredReplicas: replicas, IsBypassed: isBypassed})
 		}
-		if got := s.Snapshot().Functions["db"].BypassEndedAt; got.IsZero() != (replicas == 0) {
+		if got := s.Snapshot().Functions["db"].KeptAwakeUntil; got.IsZero() != (replicas == 0) {
 			t.Errorf("with %d replicas: %v", replicas, got)
 		}
 	}

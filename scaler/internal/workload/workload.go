@@ -32,8 +32,9 @@ type Function struct {
 	// StartedUnseenAt is the latest start among the replicas that it had at FirstSeenAt, or zero. SlimFaas may have been
 	// down at that time, so that no stored activity covers the start.
 	StartedUnseenAt time.Time
-	// BypassEndedAt is when IsBypassed last became false while it was awake. Its idle timeout starts anew then.
-	BypassEndedAt time.Time
+	// KeptAwakeUntil is when IsBypassed or StayAwakeReason last ended while it was awake. Its idle timeout starts anew
+	// then.
+	KeptAwakeUntil time.Time
 	// DeployedAt is when its pod template changed while it slept. It is zero again once it has run and gone
 	// back to sleep.
 	DeployedAt time.Time
@@ -50,6 +51,8 @@ func (f *Function) createdAt() time.Time {
 	}
 	return f.CreatedAt
 }
+
+func (f *Function) isKeptAwake() bool { return f.IsBypassed || f.StayAwakeReason != "" }
 
 // ReadyReplicas counts the replicas the orchestrator calls ready.
 func (f *Function) ReadyReplicas() int { return f.countInPhase(orchestrator.Ready) }
@@ -291,9 +294,9 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	if old != nil {
 		fn.FirstSeenAt, fn.CreatedAfterSync, fn.ScaledFromZeroAt = old.FirstSeenAt, old.CreatedAfterSync, old.ScaledFromZeroAt
 		fn.StartedUnseenAt = old.StartedUnseenAt
-		fn.BypassEndedAt = old.BypassEndedAt
-		if old.IsBypassed && !workload.IsBypassed && workload.DesiredReplicas > 0 {
-			fn.BypassEndedAt = s.now()
+		fn.KeptAwakeUntil = old.KeptAwakeUntil
+		if old.isKeptAwake() && !fn.isKeptAwake() && workload.DesiredReplicas > 0 {
+			fn.KeptAwakeUntil = s.now()
 		}
 		if old.DesiredReplicas == 0 && workload.DesiredReplicas > 0 {
 			fn.ScaledFromZeroAt = s.now()
