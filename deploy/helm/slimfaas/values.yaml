@@ -20,6 +20,10 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+# Fields that replace those of the chart's security contexts, one by one. null removes a field. By default, pods run as user and
+# group 65532, and containers have a read-only root file system and no capabilities.
+podSecurityContext: {}
+securityContext: {}
 
 edge:
   replicas: 2
@@ -68,6 +72,10 @@ edge:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  podSecurityContext: {}
+  securityContext: {}
+  # Pins the image, whatever its tag is: "sha256:…"
+  digest: ""
 
 queue:
   # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in
@@ -95,6 +103,10 @@ queue:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  podSecurityContext: {}
+  securityContext: {}
+  # Pins the image, whatever its tag is: "sha256:…"
+  digest: ""
 
 scaler:
   replicas: 2
@@ -114,10 +126,16 @@ scaler:
   priorityClassName: ""
   podAnnotations: {}
   podLabels: {}
+  podSecurityContext: {}
+  securityContext: {}
+  # Pins the image, whatever its tag is: "sha256:…"
+  digest: ""
 
 # Allow the scaler to run jobs (docs/guides/jobs.md) in the watched namespaces, within the limits of an admission
 # policy.
 jobs: false
+# The service accounts that jobs may use besides "default", by namespace: {shop: [backup, migrate]}
+jobServiceAccounts: {}
 
 # Route existing Services through the edges (docs/guides/kubernetes-services.md).
 routedServices:
@@ -148,6 +166,8 @@ uninstallHook:
   # The hook points routed Services at their pods, but closes those whose workloads restrict access or have invalid
   # annotations. If true, it opens those too, and only your NetworkPolicies protect them.
   openRestrictedServices: false
+  # If true, the hook is a PreDelete hook of Argo CD. Never set it with `helm template | kubectl apply`, which would run it at once.
+  argoCD: false
 
 # The Service "slimfaas", with port 5000 for callers and port 5003 for workers.
 service:
@@ -156,6 +176,8 @@ service:
   # For NodePort and LoadBalancer. Local keeps the caller's address, on which access rules and limits depend.
   externalTrafficPolicy: Local
   loadBalancerSourceRanges: []
+  # More ports, for functions with SlimFaas/Listen. Their target ports must be in edge.listenPorts: [{name: postgres, port: 5432}]
+  extraPorts: []
 
 # A fixed NodePort for port 5000, in a separate Service. 0 disables it.
 nodePort: 0

@@ -21,7 +21,9 @@ subjects: [{kind: ServiceAccount, name: slimfaas-certs}]
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {name: slimfaas-certs-dev}
+metadata:
+  name: slimfaas-certs-dev
+  annotations: {argocd.argoproj.io/hook: Sync} # or else Argo CD would recreate the Job whenever it expires
 spec:
   ttlSecondsAfterFinished: 60
   backoffLimit: 10

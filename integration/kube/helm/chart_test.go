@@ -23,10 +23,10 @@ const (
 	systemNamespace = "slimfaas-system"
 )
 
-var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
+var jobHash = regexp.MustCompile(`^(Job slimfaas-.*)-[0-9a-f]{8}$`)
 
 // parseObjects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside
-// the release's namespace. The TTL of the certificate Job and the hash in its name are left out.
+// the release's namespace. The TTL of the certificate Job and the hashes in the names of Jobs are left out.
 func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
 	objects := map[string]map[string]any{}
@@ -39,7 +39,7 @@ func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 			continue
 		}
 		metadata, _ := object["metadata"].(map[string]any)
-		key := certsJobHash.ReplaceAllString(object["kind"].(string)+" "+metadata["name"].(string), "$1")
+		key := jobHash.ReplaceAllString(object["kind"].(string)+" "+metadata["name"].(string), "$1")
 		_, metadata["name"], _ = strings.Cut(key, " ")
 		if strings.HasPrefix(key, "Job slimfaas-certs-") {
 			delete(object["spec"].(map[string]any), "ttlSecondsAfterFinished")
@@ -246,24 +246,27 @@ func TestMistypedValues(t *testing.T) {
 	}
 	edge := func(key string, value any) map[string]any { return map[string]any{"edge": map[string]any{key: value}} }
 	for name, invalidValues := range map[string]map[string]any{
-		"jobs":             {"jobs": "false"},
-		"queue.replicas":   parseValues(t, "queue: {replicas: 4}"),
-		"queue.join":       parseValues(t, "queue: {replicas: 1, join: true}"),
-		"watchNamespaces":  parseValues(t, `watchNamespaces: ["*", shop]`),
-		"edge.tls":         parseValues(t, "edge: {tls: {secretName: mine}}"),
-		"edge.apiKeys":     parseValues(t, "edge: {apiKeys: mine}"),
-		"service.type":     parseValues(t, "service: {type: Loadbalancer}"),
-		"deletionCost":     {"deletionCost": "no"},
-		"edge.replicas":    edge("replicas", "two"),
-		"edge.autoscaled":  edge("autoscaled", "false"),
-		"edge.env":         edge("env", map[string]any{"EDGE_ACCESS_LOG": "true"}),
-		"edge.env.0.value": edge("env", []any{map[string]any{"name": "EDGE_ACCESS_LOG", "value": true}}),
-		"queue.storage":    {"queue": map[string]any{"storage": "ten"}},
-		"nodePort":         {"nodePort": true},
-		"imagePullSecrets": {"imagePullSecrets": []any{"mine"}},
-		"nodeSelector":     {"nodeSelector": map[string]any{"ssd": true}},
-		"ingress.hosts":    {"ingress": map[string]any{"hosts": "a.example.com"}},
-		"memory":           edge("resources", map[string]any{"limits": map[string]any{"memory": "much"}}),
+		"jobs":               {"jobs": "false"},
+		"queue.replicas":     parseValues(t, "queue: {replicas: 4}"),
+		"queue.join":         parseValues(t, "queue: {replicas: 1, join: true}"),
+		"watchNamespaces":    parseValues(t, `watchNamespaces: ["*", shop]`),
+		"edge.tls":           parseValues(t, "edge: {tls: {secretName: mine}}"),
+		"edge.apiKeys":       parseValues(t, "edge: {apiKeys: mine}"),
+		"service.type":       parseValues(t, "service: {type: Loadbalancer}"),
+		"edge.digest":        edge("digest", "latest"),
+		"service.extraPorts": parseValues(t, "service: {extraPorts: [5432]}"),
+		"jobServiceAccounts": parseValues(t, "{jobs: true, jobServiceAccounts: {unwatched: [backup]}}"),
+		"deletionCost":       {"deletionCost": "no"},
+		"edge.replicas":      edge("replicas", "two"),
+		"edge.autoscaled":    edge("autoscaled", "false"),
+		"edge.env":           edge("env", map[string]any{"EDGE_ACCESS_LOG": "true"}),
+		"edge.env.0.value":   edge("env", []any{map[string]any{"name": "EDGE_ACCESS_LOG", "value": true}}),
+		"queue.storage":      {"queue": map[string]any{"storage": "ten"}},
+		"nodePort":           {"nodePort": true},
+		"imagePullSecrets":   {"imagePullSecrets": []any{"mine"}},
+		"nodeSelector":       {"nodeSelector": map[string]any{"ssd": true}},
+		"ingress.hosts":      {"ingress": map[string]any{"hosts": "a.example.com"}},
+		"memory":             edge("resources", map[string]any{"limits": map[string]any{"memory": "much"}}),
 	} {
 		if _, err := render(invalidValues); err == nil || !strings.Contains(strings.ReplaceAll(err.Error(), "/", "."), name) {
 			t.Errorf("%v: %v, expected an error that names %s", invalidValues, err, name)

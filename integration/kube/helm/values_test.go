@@ -99,12 +99,17 @@ scaler:
 }
 
 // Kubernetes refuses to change a Job's pod template, so an upgrade that changes it must create another Job.
-func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
-	jobName := regexp.MustCompile(`slimfaas-certs-dev-\w+`)
+func TestJobsAreRenamedWhenTheirPodsChange(t *testing.T) {
+	checkJobIsRenamed(t, regexp.MustCompile(`slimfaas-certs-dev-\w+`))
+	checkJobIsRenamed(t, regexp.MustCompile(`slimfaas-uninstall-\w+`))
+}
+
+func checkJobIsRenamed(t *testing.T, jobName *regexp.Regexp) {
+	t.Helper()
 	valuesByJobName := map[string]string{}
 	for _, values := range []string{
 		"{}", "registry: other", "nodeSelector: {a: b}", "imagePullSecrets: [{name: a}]", "tolerations: [{key: a}]",
-		"podLabels: {a: b}", "podAnnotations: {a: b}",
+		"podLabels: {a: b}", "podAnnotations: {a: b}", "podSecurityContext: {runAsUser: 1}",
 	} {
 		name := jobName.FindString(renderManifest(t, namespace, parseValues(t, values)))
 		if otherValues, ok := valuesByJobName[name]; ok {
@@ -118,6 +123,54 @@ func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 // function, so it must not run in that case.
 func TestUninstallHookDoesNothingWhenRenderedWithoutCluster(t *testing.T) {
 	expectFields(t, renderObjects(t, nil), hookKey, "completions: 0")
+}
+
+func TestUninstallHookRunsWithArgoCD(t *testing.T) {
+	hook := toJSON(t, renderObjects(t, parseValues(t, "uninstallHook: {argoCD: true}"))[hookKey])
+	if strings.Contains(hook, "completions") || !strings.Contains(hook, "PreDelete") {
+		t.Errorf("got %s, want a PreDelete hook that starts a pod", hook)
+	}
+}
+
+func TestNamespacedObjectsNameTheirNamespace(t *testing.T) {
+	values := parseValues(t, `{jobs: true, watchNamespaces: ["*"], nodePort: 30021, ingress: {enabled: true},
+  podMonitor: {enabled: true}, certManager: {enabled: true}, edge: {autoscaling: {enabled: true}},
+  routedServices: {enabled: true}}`)
+	for key := range parseObjects(t, renderManifest(t, "123", values)) {
+		isClusterScoped := strings.HasPrefix(key, "Cluster") || strings.HasPrefix(key, "ValidatingAdmission")
+		if strings.HasSuffix(key, " in 123") == isClusterScoped {
+			t.Errorf("%s has the wrong namespace", key)
+		}
+	}
+}
+
+func TestSecurityContextsDigestsAndServicePorts(t *testing.T) {
+	digest := "sha256:" + strings.Repeat("a", 64)
+	got := renderObjects(t, parseValues(t, `
+podSecurityContext: {runAsUser: 1000660000, runAsGroup: null, fsGroup: null}
+securityContext: {readOnlyRootFilesystem: false}
+service: {extraPorts: [{name: postgres, port: 5432}]}
+queue: {podSecurityContext: {fsGroup: 0}}
+scaler: {digest: "`+digest+`"}`))
+	for _, key := range []string{edgeKey, scalerKey, hookKey, "Job slimfaas-certs-dev", "CronJob slimfaas-certs-renew"} {
+		expectFields(t, got, key, "readOnlyRootFilesystem: false", "allowPrivilegeEscalation: false",
+			"securityContext: {runAsNonRoot: true, runAsUser: 1000660000, seccompProfile: {type: RuntimeDefault}}")
+	}
+	expectFields(t, got, queueKey, "fsGroup: 0", "runAsUser: 1000660000", "image: slimfaas/queue:dev")
+	expectFields(t, got, scalerKey, "image: slimfaas/scaler:dev@"+digest)
+	expectFields(t, got, "Job slimfaas-certs-dev", "image: slimfaas/scaler:dev@"+digest)
+	expectFields(t, got, "Service slimfaas", "{name: postgres, port: 5432}")
+}
+
+func TestJobServiceAccountIsAllowedOnlyInItsNamespace(t *testing.T) {
+	got := renderObjects(t, parseValues(t,
+		"{jobs: true, watchNamespaces: ['*'], jobServiceAccounts: {shop: [backup], blog: []}}"))
+	name := "slimfaas-job-accounts." + namespace
+	expectFields(t, got, "Role "+name+" in shop", "resourceNames: [backup]")
+	expectFields(t, got, "RoleBinding "+name+" in shop", "{name: slimfaas-scaler, namespace: "+namespace+"}")
+	if got["Role "+name+" in blog"] != nil {
+		t.Error("an empty list allows every service account")
+	}
 }
 
 // Helm 4 waits for every object of a release, even for one that has been deleted meanwhile.

@@ -15,25 +15,27 @@ The templates mirror deploy/kubernetes, and `make chart` compares the two.
 {{- /* slimfaas.image (list ROOT PROGRAM) is a program's image. */}}
 {{- define "slimfaas.image" -}}
 {{- $root := first . -}}
-{{ printf "%s/%s:%s" $root.Values.registry (last .) ($root.Values.tag | default $root.Chart.AppVersion) | quote }}
+{{- $image := printf "%s/%s:%s" $root.Values.registry (last .) ($root.Values.tag | default $root.Chart.AppVersion) -}}
+{{ list $image (get $root.Values (last .)).digest | compact | join "@" | quote }}
 {{- end }}
 
 {{- define "slimfaas.hasAdmissionPolicies" -}}
 {{ if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
 {{- end }}
 
-{{- /* slimfaas.disruptionBudget COMPONENT lets a node drain evict one of a component's pods at a time. */}}
+{{- /* slimfaas.disruptionBudget (list ROOT COMPONENT) lets a node drain evict one of a component's pods at a time. */}}
 {{- define "slimfaas.disruptionBudget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: slimfaas-{{ . }}
+  name: slimfaas-{{ last . }}
+  namespace: {{ quote (first .).Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: {{ include "slimfaas.selector" . }}
+    matchLabels: {{ include "slimfaas.selector" (last .) }}
 {{- end }}
 
 {{- /*

@@ -66,6 +66,32 @@ of the same name in its place, so that $(NAME) references keep working. The user
 {{ toYaml $env }}
 {{- end }}
 
+{{- /*
+slimfaas.overrideFields (list ROOT COMPONENT VALUE DEFAULTS) is DEFAULTS with the fields of the top-level VALUE, and then those of
+the component's. A null removes a field. mergeOverwrite would not do that.
+*/}}
+{{- define "slimfaas.overrideFields" -}}
+{{- $all := (first .).Values -}}
+{{- $name := index . 2 -}}
+{{- $result := last . -}}
+{{- range $values := list $all (get $all (index . 1) | default dict) -}}
+{{- range $field, $value := get $values $name | default dict -}}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $result $field }}{{ else }}{{ $_ := set $result $field $value }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{ toJson $result }}
+{{- end }}
+
+{{- /* slimfaas.podSecurityContext (list ROOT COMPONENT) is the security context of a component's pods. */}}
+{{- define "slimfaas.podSecurityContext" -}}
+{{- $defaults := fromYaml "{runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}" -}}
+{{- if ne (last .) "certs" }}{{ $_ := set $defaults "fsGroup" 65532 }}{{ end -}}
+{{- if eq (last .) "queue" }}{{ $_ := set $defaults "fsGroupChangePolicy" "OnRootMismatch" }}{{ end -}}
+{{ include "slimfaas.overrideFields" (concat . (list "podSecurityContext" $defaults)) }}
+{{- end }}
+
+{{- /* slimfaas.containerSecurityContext (list ROOT COMPONENT) is the security context of a component's container. */}}
 {{- define "slimfaas.containerSecurityContext" -}}
-{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- $defaults := fromYaml "{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}" -}}
+{{ include "slimfaas.overrideFields" (concat . (list "securityContext" $defaults)) }}
 {{- end }}

@@ -10,7 +10,7 @@ one. Objects outside the release's namespace carry that namespace in their name,
 {{- $kind := eq $namespace "*" | ternary "ClusterRole" "Role" }}
 {{- $name := eq $namespace $own | ternary $.name (printf "%s.%s" $.name $own) }}
 {{- $metadata := dict "name" $name "labels" (fromYaml $labels) }}
-{{- if not (has $namespace (list $own "*")) }}{{ $_ := set $metadata "namespace" $namespace }}{{ end }}
+{{- if ne $namespace "*" }}{{ $_ := set $metadata "namespace" $namespace }}{{ end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}

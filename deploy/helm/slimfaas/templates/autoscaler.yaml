@@ -4,6 +4,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: slimfaas-edge
+  namespace: {{ quote .Release.Namespace }}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: slimfaas-edge}
   minReplicas: {{ $autoscaling.minReplicas | default 2 }}

@@ -2,12 +2,12 @@
 # A CA for the internal links, and one certificate per program.
 apiVersion: cert-manager.io/v1
 kind: Issuer
-metadata: {name: slimfaas-self-signed}
+metadata: {name: slimfaas-self-signed, namespace: {{ quote .Release.Namespace }}}
 spec: {selfSigned: {}}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata: {name: slimfaas-authority}
+metadata: {name: slimfaas-authority, namespace: {{ quote .Release.Namespace }}}
 spec:
   isCA: true
   commonName: SlimFaas internal links
@@ -18,12 +18,12 @@ spec:
 ---
 apiVersion: cert-manager.io/v1
 kind: Issuer
-metadata: {name: slimfaas}
+metadata: {name: slimfaas, namespace: {{ quote .Release.Namespace }}}
 spec: {ca: {secretName: slimfaas-authority}}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata: {name: slimfaas-edge}
+metadata: {name: slimfaas-edge, namespace: {{ quote .Release.Namespace }}}
 spec:
   secretName: slimfaas-edge-tls
   dnsNames: [edge]
@@ -34,7 +34,7 @@ spec:
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata: {name: slimfaas-queue}
+metadata: {name: slimfaas-queue, namespace: {{ quote .Release.Namespace }}}
 spec:
   secretName: slimfaas-queue-tls
   dnsNames: [queue, slimfaas-queue-0, slimfaas-queue-1, slimfaas-queue-2, slimfaas-queue-3, slimfaas-queue-4, slimfaas-queue-5, slimfaas-queue-6]
@@ -45,7 +45,7 @@ spec:
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
-metadata: {name: slimfaas-scaler}
+metadata: {name: slimfaas-scaler, namespace: {{ quote .Release.Namespace }}}
 spec:
   secretName: slimfaas-scaler-tls
   dnsNames: [scaler]

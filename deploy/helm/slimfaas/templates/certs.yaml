@@ -8,12 +8,12 @@ spec:
   serviceAccountName: slimfaas-certs
   automountServiceAccountToken: true
   restartPolicy: OnFailure
-  securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+  securityContext: {{ include "slimfaas.podSecurityContext" (list $root "certs") }}
   containers:
     - name: certs
       image: {{ include "slimfaas.image" (list $root "scaler") }}
       args: [certs, {{ last . }}]
-      securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+      securityContext: {{ include "slimfaas.containerSecurityContext" (list $root "certs") }}
       resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 64Mi}}
       volumeMounts: [{name: tmp, mountPath: /tmp}]
   volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
@@ -23,6 +23,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: slimfaas-certs
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 automountServiceAccountToken: false
 ---
@@ -30,6 +31,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: slimfaas-certs
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -40,6 +42,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: slimfaas-certs
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-certs}
 subjects: [{kind: ServiceAccount, name: slimfaas-certs, namespace: {{ quote .Release.Namespace }}}]
@@ -51,7 +54,9 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: slimfaas-certs-{{ $tag }}-{{ sha256sum $pod | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
+  annotations: {argocd.argoproj.io/hook: Sync} # or else Argo CD would recreate the Job whenever it expires
 spec:
   # With Helm 4, --wait times out if the Job is deleted before all pods are ready.
   ttlSecondsAfterFinished: 3600
@@ -63,6 +68,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: slimfaas-certs-renew
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   schedule: "17 3 * * 1"

@@ -34,16 +34,25 @@
 {{- range $volume, $source := dict "api-keys" $edge.apiKeys "operator-keys" $edge.operatorKeys "public-tls" $edge.tls }}
 {{- with ($source).existingSecret }}{{ $_ := set $secrets $volume . }}{{ end }}
 {{- end }}
-{{ include "slimfaas.disruptionBudget" "edge" }}
+{{ include "slimfaas.disruptionBudget" (list . "edge") }}
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: slimfaas-edge
+  namespace: {{ quote .Release.Namespace }}
   labels: {app: slimfaas, app.kubernetes.io/name: slimfaas, app.kubernetes.io/part-of: slimfaas}
 spec:
   {{- if not (or $edge.autoscaled ($edge.autoscaling).enabled) }}
   replicas: {{ $edge.replicas }}
+  {{- else }}
+  {{- /* Dropping a field that Helm has applied resets it to 1, so the number stays until the autoscaler has changed it. */}}
+  {{- $running := lookup "apps/v1" "Deployment" .Release.Namespace "slimfaas-edge" }}
+  {{- range dig "metadata" "managedFields" list $running }}
+  {{- if and (eq .manager "helm") (eq .operation "Apply") (hasKey (dig "fieldsV1" "f:spec" dict .) "f:replicas") }}
+  replicas: {{ $running.spec.replicas }}
+  {{- end }}
+  {{- end }}
   {{- end }}
   strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   selector:
@@ -56,7 +65,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ dig "terminationGracePeriodSeconds" 270 $edge | int }}
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {{ include "slimfaas.podSecurityContext" (list . "edge") }}
       containers:
         - name: edge
           image: {{ include "slimfaas.image" (list . "edge") }}
@@ -71,7 +80,7 @@ spec:
           startupProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 1, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
           livenessProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          securityContext: {{ include "slimfaas.containerSecurityContext" (list . "edge") }}
           resources: {{ $edge.resources | default (fromYaml "{requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}") | toJson }}
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}

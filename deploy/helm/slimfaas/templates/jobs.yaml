@@ -8,6 +8,28 @@
 {{- if .Values.jobs }}
 {{- $role := dict "root" . "name" "slimfaas-jobs" "rules" (include "slimfaas.jobRules" .) }}
 {{ include "slimfaas.scalerRoles" $role }}
+{{- $watched := append (.Values.watchNamespaces | default list) .Release.Namespace }}
+{{- $name := printf "slimfaas-job-accounts.%s" .Release.Namespace }}
+{{- range $namespace, $accounts := .Values.jobServiceAccounts }}
+{{- /* An empty list of resourceNames would allow every account. */}}
+{{- if $accounts }}
+{{- if not (or (has $namespace $watched) (has "*" $watched)) }}
+{{- fail (printf "jobServiceAccounts has the namespace %s, which is not watched: add it to watchNamespaces" $namespace) }}
+{{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: {{ quote $name }}, namespace: {{ quote $namespace }}, labels: {app.kubernetes.io/part-of: slimfaas}}
+rules:
+  - {apiGroups: [""], resources: [serviceaccounts], resourceNames: {{ toJson $accounts }}, verbs: [use]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: {{ quote $name }}, namespace: {{ quote $namespace }}, labels: {app.kubernetes.io/part-of: slimfaas}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ quote $name }}}
+subjects: [{kind: ServiceAccount, name: slimfaas-scaler, namespace: {{ quote $.Release.Namespace }}}]
+{{- end }}
+{{- end }}
 ---
 # Whoever may create Jobs may run any pod, so these policies limit what the scaler creates and deletes.
 apiVersion: admissionregistration.k8s.io/v1
@@ -38,7 +60,7 @@ spec:
     - expression: "variables.volumes.all(v, !(has(v.persistentVolumeClaim) && v.persistentVolumeClaim.claimName.startsWith('data-slimfaas-')))"
       message: jobs may not mount the data of the queue (data-slimfaas-…)
     - expression: "authorizer.group('').resource('serviceaccounts').namespace(request.namespace).name(variables.account).check('use').allowed()"
-      messageExpression: "'jobs of SlimFaas may not use the service account ' + variables.account + ': add to the Role slimfaas-jobs: - {apiGroups: [\"\"], resources: [serviceaccounts], resourceNames: [' + variables.account + '], verbs: [use]}'"
+      messageExpression: "'jobs of SlimFaas may not use the service account ' + variables.account + ': list it in the chart value jobServiceAccounts, or bind a Role of your own to the scaler, with the rule: - {apiGroups: [\"\"], resources: [serviceaccounts], resourceNames: [' + variables.account + '], verbs: [use]}'"
     # The certificates and keys of SlimFaas itself.
     - expression: >-
         variables.volumes.all(v,

@@ -3,6 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: slimfaas-queue
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: queue}}
@@ -20,6 +21,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: slimfaas-scaler
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: scaler}}
@@ -33,6 +35,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: slimfaas-edge
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: edge}}

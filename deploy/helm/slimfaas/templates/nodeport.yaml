@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: slimfaas-nodeport
+  namespace: {{ quote .Release.Namespace }}
 spec:
   type: NodePort
   externalTrafficPolicy: Local

@@ -3,6 +3,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: slimfaas
+  namespace: {{ quote .Release.Namespace }}
   {{- with .Values.podMonitor.labels }}
   labels: {{ toJson . }}
   {{- end }}

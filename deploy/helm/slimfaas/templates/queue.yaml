@@ -28,6 +28,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: slimfaas-queue
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   clusterIP: None
@@ -41,12 +42,13 @@ spec:
     - {name: routes, port: 6222}
     - {name: admin, port: 9090}
 ---
-{{ include "slimfaas.disruptionBudget" "queue" }}
+{{ include "slimfaas.disruptionBudget" (list . "queue") }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: slimfaas-queue
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   replicas: {{ $replicas }}
@@ -62,13 +64,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ dig "terminationGracePeriodSeconds" 60 $queue | int }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "slimfaas.podSecurityContext" (list . "queue") }}
       containers:
         - name: queue
           image: {{ include "slimfaas.image" (list . "queue") }}
@@ -83,7 +79,7 @@ spec:
           startupProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 1, failureThreshold: 300}
           readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          securityContext: {{ include "slimfaas.containerSecurityContext" (list . "queue") }}
           resources: {{ $queue.resources | default (fromYaml "{requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 1536Mi}}") | toJson }}
           volumeMounts:
             - {name: data, mountPath: /data}

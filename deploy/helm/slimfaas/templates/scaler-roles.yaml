@@ -13,6 +13,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: slimfaas-scaler
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 automountServiceAccountToken: false
 {{- $rules := include "slimfaas.functionRules" . }}
@@ -23,6 +24,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: slimfaas-scaler-own
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
@@ -34,6 +36,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: slimfaas-scaler-own
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-scaler-own}
 subjects: [{kind: ServiceAccount, name: slimfaas-scaler, namespace: {{ quote .Release.Namespace }}}]

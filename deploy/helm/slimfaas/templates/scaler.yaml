@@ -28,14 +28,16 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: slimfaas-sleeping
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 ---
-{{ include "slimfaas.disruptionBudget" "scaler" }}
+{{ include "slimfaas.disruptionBudget" (list . "scaler") }}
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: slimfaas-scaler
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   replicas: {{ $scaler.replicas }}
@@ -51,7 +53,7 @@ spec:
       automountServiceAccountToken: true
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ dig "terminationGracePeriodSeconds" 30 $scaler | int }}
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {{ include "slimfaas.podSecurityContext" (list . "scaler") }}
       containers:
         - name: scaler
           image: {{ include "slimfaas.image" (list . "scaler") }}
@@ -63,7 +65,7 @@ spec:
           startupProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 1, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          securityContext: {{ include "slimfaas.containerSecurityContext" (list . "scaler") }}
           resources: {{ $scaler.resources | default (fromYaml "{requests: {cpu: 100m, memory: 48Mi}, limits: {memory: 256Mi}}") | toJson }}
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}

@@ -1,23 +1,7 @@
+{{- define "slimfaas.uninstallJobSpec" }}
 {{- $hook := .Values.uninstallHook | default dict }}
-{{- if dig "enabled" true $hook }}
 {{- $timeout := $hook.timeoutSeconds | default 90 | int }}
 {{- $edgeEnv := include "slimfaas.env" (list (include "slimfaas.edgeEnv" .) .Values.edge.env) | fromYamlArray }}
-# Wakes every function and hands the routed Services over, before the scalers are removed.
-# The command exits with 0 whatever happens, at the latest after its timeout.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: slimfaas-uninstall
-  labels: {{ include "slimfaas.labels" . }}
-  annotations:
-    helm.sh/hook: pre-delete
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
-    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
-spec:
-  {{- if not (lookup "v1" "ServiceAccount" .Release.Namespace "") }}
-  # Rendered without a cluster. `helm template | kubectl apply` would run a hook at once, so this Job starts no pod.
-  completions: 0
-  {{- end }}
   backoffLimit: 2
   activeDeadlineSeconds: {{ add $timeout 120 }}
   ttlSecondsAfterFinished: 60
@@ -29,7 +13,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       restartPolicy: Never
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {{ include "slimfaas.podSecurityContext" (list . "uninstall") }}
       containers:
         - name: wake-all
           image: {{ include "slimfaas.image" (list . "edge") }}
@@ -41,7 +25,7 @@ spec:
             {{- end }}
             {{- end }}
             - {name: EDGE_SECRETS_DIR, value: /secrets}
-          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          securityContext: {{ include "slimfaas.containerSecurityContext" (list . "uninstall") }}
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
           volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
       volumes:
@@ -56,11 +40,40 @@ spec:
                   name: slimfaas-bus
                   items: [{key: token-edge, path: token-edge}]
                   optional: true
+{{- end }}
+
+{{- $hook := .Values.uninstallHook | default dict }}
+{{- if dig "enabled" true $hook }}
+{{- $spec := include "slimfaas.uninstallJobSpec" . }}
+{{- $runsAsHook := or $hook.argoCD (lookup "v1" "ServiceAccount" .Release.Namespace "") }}
+# Wakes every function and hands the routed Services over, before the scalers are removed.
+# The command exits with 0 whatever happens, at the latest after its timeout.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- /* kubectl cannot change the Job of an earlier apply, so each version of it needs its own name. */}}
+  name: slimfaas-uninstall{{ if not $runsAsHook }}-{{ sha256sum $spec | trunc 8 }}{{ end }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "slimfaas.labels" . }}
+  annotations:
+    helm.sh/hook: pre-delete
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+    {{- if $hook.argoCD }}
+    argocd.argoproj.io/hook: PreDelete
+    {{- end }}
+spec:
+  {{- if not $runsAsHook }}
+  # Rendered without a cluster. `helm template | kubectl apply` would run a hook at once, so this Job starts no pod.
+  completions: 0
+  {{- end }}
+  {{- $spec }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: slimfaas-uninstall
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "slimfaas.labels" . }}
 spec:
   podSelector:

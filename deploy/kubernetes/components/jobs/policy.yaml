@@ -28,7 +28,7 @@ spec:
     - expression: "variables.volumes.all(v, !(has(v.persistentVolumeClaim) && v.persistentVolumeClaim.claimName.startsWith('data-slimfaas-')))"
       message: jobs may not mount the data of the queue (data-slimfaas-…)
     - expression: "authorizer.group('').resource('serviceaccounts').namespace(request.namespace).name(variables.account).check('use').allowed()"
-      messageExpression: "'jobs of SlimFaas may not use the service account ' + variables.account + ': add to the Role slimfaas-jobs: - {apiGroups: [\"\"], resources: [serviceaccounts], resourceNames: [' + variables.account + '], verbs: [use]}'"
+      messageExpression: "'jobs of SlimFaas may not use the service account ' + variables.account + ': list it in the chart value jobServiceAccounts, or bind a Role of your own to the scaler, with the rule: - {apiGroups: [\"\"], resources: [serviceaccounts], resourceNames: [' + variables.account + '], verbs: [use]}'"
     # The certificates and keys of SlimFaas itself.
     - expression: >-
         variables.volumes.all(v,

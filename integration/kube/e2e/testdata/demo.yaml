@@ -1036,7 +1036,8 @@ spec:
     message: jobs may not mount the data of the queue (data-slimfaas-…)
   - expression: authorizer.group('').resource('serviceaccounts').namespace(request.namespace).name(variables.account).check('use').allowed()
     messageExpression: '''jobs of SlimFaas may not use the service account '' + variables.account
-      + '': add to the Role slimfaas-jobs: - {apiGroups: [""], resources: [serviceaccounts],
+      + '': list it in the chart value jobServiceAccounts, or bind a Role of your
+      own to the scaler, with the rule: - {apiGroups: [""], resources: [serviceaccounts],
       resourceNames: ['' + variables.account + ''], verbs: [use]}'''
   - expression: |-
       variables.volumes.all(v,
@@ -1127,6 +1128,8 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
+  annotations:
+    argocd.argoproj.io/hook: Sync
   labels:
     app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas

@@ -950,6 +950,8 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
+  annotations:
+    argocd.argoproj.io/hook: Sync
   labels:
     app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas
