@@ -84,11 +84,16 @@ func logThreeTiers(t *testing.T) {
 	t.Log(logs, err)
 }
 
-func installThreeTiers(t *testing.T) *threeTiers {
+// installRouting installs testdata/services, which watches appNamespace. Only one test at a time can use it.
+func installRouting(t *testing.T) {
 	t.Helper()
+	kubectl(t, "delete", "namespace", appNamespace, routingNamespace, "--ignore-not-found") // waits for an earlier cleanup
 	kubectl(t, "create", "namespace", appNamespace)
-	t.Cleanup(func() { kubectl(t, "delete", "namespace", appNamespace, routingNamespace, "--wait=false") })
-	inApp(t, "apply", "-f", "testdata/services/application.yaml")
+	t.Cleanup(func() {
+		// An edge that is left would delay the deletion of its namespace by half of its grace period.
+		inRouting(t, "delete", "deployment,replicaset,statefulset,pod", "--all", "--now", "--wait=false")
+		kubectl(t, "delete", "namespace", appNamespace, routingNamespace, "--wait=false")
+	})
 	// The scaler gets the same permissions in the application's namespace as in its own.
 	rendered := kubectl(t, "kustomize", "testdata/services")
 	for document := range strings.SplitSeq(rendered, "\n---\n") {
@@ -103,6 +108,12 @@ func installThreeTiers(t *testing.T) *threeTiers {
 		t.Fatal(err)
 	}
 	inRouting(t, "rollout", "status", "deployment", "--timeout=300s")
+}
+
+func installThreeTiers(t *testing.T) *threeTiers {
+	t.Helper()
+	installRouting(t)
+	inApp(t, "apply", "-f", "testdata/services/application.yaml")
 	inApp(t, "wait", "--for=condition=Ready", "pod/caller", "--timeout=120s")
 	app := &threeTiers{"http://" + inApp(t, "get", "pod", "caller", "-o", "jsonpath={.status.podIP}") + ":8080/"}
 	eventually(t, time.Minute, "the application works without SlimFaas", app.call)
