@@ -21,7 +21,7 @@ func newHelm4Operator(t *testing.T) *operator {
 		t.Skip("needs Helm 4 on the PATH, found ", version)
 	}
 	t.Setenv("HELM", program)
-	t.Setenv("HELM_PLUGINS", t.TempDir())
+	t.Setenv("HELM_DATA_HOME", t.TempDir())
 	op := newOperator(t)
 	op.waitForOutput("kubectl get namespace slimfaas-system shop --ignore-not-found -o name", "")
 	op.runShell("kubectl create namespace slimfaas-system; kubectl create namespace shop")
