@@ -33,6 +33,12 @@ type conn struct {
 	rawSocket  net.Conn      // TCPConn with raw system calls, or nil; see useRawSyscalls
 	meter      io.Reader     // see Options.MeterHTTP2; set before net/http gets the connection
 
+	age      connAge     // set when the connection is first tracked
+	isExempt atomic.Bool // see Retirement.Exempts
+
+	lastMayBeSimple  bool // about the last request that net/http has served; see takeBack
+	isLeavingNetHTTP bool // takeBack is hijacking the connection, which stays tracked
+
 	writeDeadline slidingDeadline
 	resetsOnClose atomic.Bool // see SetLinger
 
@@ -58,8 +64,8 @@ type conn struct {
 
 	onFastPath        atomic.Bool                        // currently served by fastPath, which bypasses net/http
 	servedOnFastPath  bool                               // at least one request was served by fastPath
-	readAhead         []byte                             // read by fastPath, and still to be read by net/http or TLS
-	awaitsNetHTTPRead atomic.Bool                        // passed to net/http, which has not started reading
+	readAhead         []byte                             // read from the socket, and returned by the next reads
+	awaitsNetHTTPRead atomic.Bool                        // passed to or from net/http, with unread readAhead
 	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the client disconnects; see requestContext
 	handlerCache      atomic.Value                       // see ConnCache
 	resource          atomic.Pointer[io.Closer]          // see ConnResource

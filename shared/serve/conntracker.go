@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -58,6 +59,9 @@ func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 	if tracked == nil {
 		return // a connection of runSimulated
 	}
+	if state == http.StateHijacked && tracked.isLeavingNetHTTP {
+		return
+	}
 	tracked.resetRequestFlags(state)
 	if state == http.StateClosed || state == http.StateHijacked {
 		tracked.closeResource()
@@ -88,6 +92,7 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 		}
 		ct.openConns[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
 		ct.linkSilent(c)
+		c.age = connAge{openedAt: c.acceptedAt, jitter: rand.Float64()}
 		overAddressLimit := ct.addAndCheckAddressLimit(c)
 		if !overAddressLimit && (ct.maxConns == 0 || len(ct.openConns) <= ct.maxConns) {
 			return nil

@@ -95,7 +95,7 @@ type Parked struct {
 // detach gives an idle connection to the server's EventLoop. If it returns false, the connection stays with
 // its goroutine.
 func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool {
-	if c.resource.Load() != nil {
+	if c.resource.Load() != nil || len(c.readAhead) > 0 {
 		return false
 	}
 	fd, err := DuplicateSocket(c.TCPConn)
@@ -158,7 +158,9 @@ func (d *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
 	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
 		w := http1.NewResponseWriter(c, &d.fastPath.draining)
-		return serveRequest(w, r.WithContext(reqCtx), reqCtx, handler)
+		return serveRequest(w, r.WithContext(reqCtx), reqCtx, func(w http.ResponseWriter, r *http.Request) {
+			handler(d.fastPath.server.withRetirement(w, r), r)
+		})
 	})
 }
 
@@ -188,11 +190,12 @@ func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 	}
 	old := d.conn
 	c := &conn{
-		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer, tag: old.tag,
+		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer, tag: old.tag, age: old.age,
 		servedOnFastPath: old.servedOnFastPath || d.requestCount > 0 || finishRequest != nil,
 		crlfSkipper:      old.crlfSkipper, readAhead: readAhead,
 		detachBackoff: old.detachBackoff.afterReattach(d.requestCount),
 	}
+	c.isExempt.Store(old.isExempt.Load())
 	c.onFastPath.Store(true)
 	c.bytesRead.Store(int64(len(readAhead))) // so that the connection does not count as unused
 	if stillOpen := d.fastPath.server.conns.replace(old, c); !stillOpen || err != nil {

@@ -22,8 +22,8 @@ const FastPathBufferSize = 4 << 10
 
 // fastPath serves simple requests (common HTTP/1.1 requests that are complete in the read buffer; see
 // http1.ReadRequest) with the server's handler, bypassing net/http's server. At the first request that is not
-// simple, a connection is handed over to net/http for the rest of its lifetime, together with the bytes
-// already read. fastPath is also the net.Listener from which net/http accepts those connections.
+// simple, a connection is handed over to net/http together with the bytes already read, until takeBack
+// returns it. fastPath is also the net.Listener from which net/http accepts those connections.
 //
 // Every connection starts here. Without Options.Plain, it is handed over at the first byte of its first request.
 type fastPath struct {
@@ -122,6 +122,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 	c.writeDeadline.isEnabled = p.server.options.SlidingWriteDeadlines
 	c.onFastPath.Store(true)
 	switch {
+	case c.servedOnFastPath: // back from the event loop or from net/http
 	case c.tls != nil:
 		if !p.openTLS(c) {
 			return
@@ -135,7 +136,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 	case !p.server.options.Plain:
 		handedOver = p.awaitFirstByte(c) && p.handOverUnread(c, c)
 		return
-	case !c.servedOnFastPath: // the first read serves or hands over whatever arrives
+	default: // the first read serves or hands over whatever arrives
 		_ = c.SetReadDeadline(time.Now().Add(p.server.silentTimeout))
 	}
 	ctx := p.server.httpServer.ConnContext(p.baseCtx, c.stream())
@@ -295,12 +296,7 @@ func serveRequest(
 // shutting down and handovers have stopped.
 func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 	c.onFastPath.Store(false)
-	readAhead = bytes.Clone(readAhead) // the buffer may be reused
-	if c.tls != nil {
-		c.tls.readAhead = append(readAhead, c.tls.readAhead...) // a Watch may have read further
-	} else {
-		c.readAhead = readAhead
-	}
+	c.unread(bytes.Clone(readAhead)) // the buffer may be reused
 	p.meterIfHTTP2(c)
 	c.awaitsNetHTTPRead.Store(true)
 	p.server.conns.setState(c, http.StateNew)
@@ -361,6 +357,7 @@ func (p *fastPath) wait(ctx context.Context) error {
 type requestContext struct {
 	context.Context // the connection's context
 	conn            *conn
+	writer          retiringWriter // kept here to save an allocation
 
 	mu         sync.Mutex      // guards the fields below
 	cancelCtx  context.Context // nil until needed

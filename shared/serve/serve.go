@@ -23,6 +23,7 @@ import (
 	"net/netip"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -93,8 +94,8 @@ type Options struct {
 	MaxPerAddress int
 	Unlimited     func(netip.Addr) bool
 	// Plain enables the fast path, which serves simple ("plain") HTTP/1.1 requests at less than half the cost
-	// of net/http's server. Nearly all requests are simple; a connection is handed over to net/http at its
-	// first one that is not. The name does not mean plaintext: the fast path also serves TLS.
+	// of net/http's server. Nearly all requests are simple; a connection is handed over to net/http for
+	// those that are not. The name does not mean plaintext: the fast path also serves TLS.
 	Plain bool
 	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
 	// MarkDetachable. To "park" a connection is to detach it from its goroutine and move it there. The server
@@ -104,6 +105,11 @@ type Options struct {
 	TLS *tls.Config
 	// AdoptsConns makes the server serve the connections that are passed to Adopt.
 	AdoptsConns bool
+	// Retirement, if set, lets the server retire connections before it shuts down. Handlers must then flush and hijack
+	// through http.ResponseController.
+	Retirement *Retirement
+	// WaitsForHijacked makes the shutdown wait for the handlers of hijacked connections too.
+	WaitsForHijacked bool
 	// ConnContext, when set, derives the context of each connection, as in http.Server.
 	ConnContext func(ctx context.Context, c net.Conn) context.Context
 }
@@ -118,6 +124,10 @@ type Server struct {
 	abortRequests context.CancelFunc
 	conns         *connTracker
 	silentTimeout time.Duration // silentConnTimeout, except in tests
+
+	fast            *fastPath // set by Run
+	isRetiring      atomic.Bool
+	netHTTPHandlers atomic.Int64 // handlers that net/http is running
 
 	// simulatedListener replaces the socket of listener on the in-memory network of a test; see runSimulated.
 	simulatedListener net.Listener
@@ -145,7 +155,7 @@ func New(o Options) *Server {
 		adopted: newAdoptionListener(), silentTimeout: timescale.Of(silentConnTimeout),
 	}
 	s.httpServer = &http.Server{
-		Handler:           http.HandlerFunc(s.handle),
+		Handler:           http.HandlerFunc(s.handleNetHTTP),
 		ConnState:         s.conns.setState,
 		ReadHeaderTimeout: HeaderTimeout,
 		IdleTimeout:       o.IdleTimeout,
@@ -242,6 +252,7 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	defer stopMonitor()
 	serveResult := make(chan error, 1)
 	fast := newFastPath(s)
+	s.fast = fast
 	defer fast.stopHandovers()
 	defer fast.recallDetached()
 	go func() { serveResult <- s.httpServer.Serve(fast) }()
@@ -264,6 +275,9 @@ func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	if waitErr := fast.wait(drainCtx); err == nil {
 		err = waitErr
 	}
+	if s.options.WaitsForHijacked {
+		s.awaitHijacked(drainCtx)
+	}
 	s.listener.lingerer.wait(drainCtx)
 	cancel()
 	idleCloser.Wait()
@@ -281,6 +295,16 @@ func (s *Server) abortDrain(drainTimeout time.Duration) error {
 	s.abortRequests()
 	_ = s.httpServer.Close()
 	return fmt.Errorf("draining %s: aborted requests still in progress after %v", s.options.Name, drainTimeout)
+}
+
+// handleNetHTTP is the handler of net/http's server.
+func (s *Server) handleNetHTTP(w http.ResponseWriter, r *http.Request) {
+	s.netHTTPHandlers.Add(1)
+	defer s.netHTTPHandlers.Add(-1)
+	if s.options.Plain && s.fast != nil && r.ProtoMajor == 1 && s.fast.takeBack(w, r) {
+		return
+	}
+	s.handle(w, r)
 }
 
 // handle wraps the configured handler. During shutdown it adds "Connection: close", and skips a request whose
@@ -304,7 +328,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "close")
 		}
 	}
+	w = s.withRetirement(w, r)
 	s.options.Handler.ServeHTTP(w, r)
+	if retiring, ok := w.(*retiringWriter); ok {
+		retiring.begin() // in case the handler has written nothing
+	}
 	// BodyOf returns the body only if the fast path has buffered all of it. Any other body is streamed from
 	// the connection, and the handler may have left part of it unread.
 	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
