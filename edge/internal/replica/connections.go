@@ -90,6 +90,7 @@ func (l *Lease) TrackConnection(
 		s.open = map[*Connection]struct{}{}
 	}
 	s.open[c] = struct{}{}
+	l.Function.set.connections.Store(c, s)
 	c.update(now)
 	return c
 }
@@ -195,6 +196,7 @@ func (c *Connection) end() {
 		c.timer.Stop()
 	}
 	delete(s.open, c)
+	c.lease.Function.set.connections.Delete(c)
 	wasStanding := c.isStanding
 	c.setStanding(false)
 	c.lease.endCall()

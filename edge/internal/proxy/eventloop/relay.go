@@ -80,6 +80,9 @@ func (l *loop) readResponse(c *callerConn) {
 func (l *loop) relayHeader(c *callerConn, received []byte) (inProgress bool) {
 	x := c.exchange
 	x.codec.OnMustClose = l.onMustClose
+	if c.MustRetire(l.now) {
+		x.request.Close = true
+	}
 	headerSize, ok := x.codec.BeginResponse(received, l.now)
 	if ok {
 		x.phase, x.rawResponse = relayingBody, nil
