@@ -346,8 +346,9 @@ func (a *App) callerQuotaRule() quota.Rule {
 }
 
 // Run serves until ctx is done or a component fails, and then shuts down in this order:
-//  1. Fail the readiness check, and wait for load balancers to notice.
-//  2. Stop accepting connections, and drain requests, TCP connections and workers.
+//  1. Fail the readiness check, retire HTTP/1 connections, and wait for load balancers to notice.
+//  2. Stop accepting connections, and drain requests, TCP connections and workers. Close WebSockets and event
+//     streams after the requests.
 //  3. Finish delivering events.
 //  4. Finish async deliveries and end this edge's session with the queue. The session must last until now,
 //     because scalers do not stop a replica that an edge with a live session is still calling.
@@ -424,8 +425,8 @@ func (a *App) Run(ctx context.Context) error {
 	goStopOnError(&servingTasks, func() error { a.edgeRoster.Run(servingCtx); return nil })
 	goStopOnError(&servingTasks, func() error { a.dashboardFeed.Run(servingCtx); return nil })
 	goStopOnError(&deliveryTasks, func() error { return a.asyncDeliverer.Run(deliveringCtx) })
-	goStopOnError(&servingTasks, func() error { return a.publicServer.Run(servingCtx, a.options.Drain.Timeout) })
-	goStopOnError(&servingTasks, func() error { return a.internalServer.Run(servingCtx, a.options.Drain.Timeout) })
+	goStopOnError(&servingTasks, func() error { return a.publicServer.Run(servingCtx, a.options.Drain.callerTimeout()) })
+	goStopOnError(&servingTasks, func() error { return a.internalServer.Run(servingCtx, a.options.Drain.callerTimeout()) })
 	closePorts := a.startPorts(lifetimeCtx, &servingTasks)
 
 	select {
@@ -433,6 +434,7 @@ func (a *App) Run(ctx context.Context) error {
 		a.log.Info("stopping")
 	case <-backgroundCtx.Done():
 	}
+	a.retireConns()
 	a.isStopping.Store(true)
 	a.functionPorts.Withdraw()
 	if a.options.Drain.Delay > 0 {
@@ -441,6 +443,7 @@ func (a *App) Run(ctx context.Context) error {
 	closePorts()
 	close(a.shutdown)
 	stopServing()
+	backgroundTasks.Go(func() error { a.closeStandingConns(deliveringCtx); return nil })
 	err := servingTasks.Wait()
 	a.eventPublisher.Close()
 	stopDelivering()

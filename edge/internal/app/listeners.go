@@ -200,6 +200,8 @@ func (a *App) buildServers() {
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.
 		MaxHeaderBytes:        2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
 		SlidingWriteDeadlines: true,
+		Retirement:            options.Listen.retirement(),
+		WaitsForHijacked:      true,
 		// PeerSilence is the timeout for an unresponsive HTTP/2 peer.
 		PeerSilence: options.Sync.effectiveCallerIdleTimeout(),
 	}
@@ -233,13 +235,13 @@ func (a *App) buildServers() {
 	}
 	a.workerServer = serve.New(serve.Options{
 		Name: "websocket", Handler: workerapi.Register(api, workerRoutes), Log: a.log, HTTP1Only: true,
-		TLS:      publicOptions.TLS,
+		TLS: publicOptions.TLS, Retirement: &serve.Retirement{},
 		MaxConns: publicOptions.MaxConns, MaxPerAddress: publicOptions.MaxPerAddress, Unlimited: publicOptions.Unlimited,
 	})
 	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Handler: serve.Admin{
 			Ready: a.checkReady, Metrics: metricsHandler, Profile: options.Listen.EnablePprof,
-		}.Handler(), Log: a.log, HTTP1Only: true,
+		}.Handler(), Log: a.log, HTTP1Only: true, Retirement: &serve.Retirement{},
 	})
 }
 

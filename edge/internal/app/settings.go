@@ -40,6 +40,8 @@ type Listen struct {
 	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Serve simple HTTP/1.1 requests on the public listener through a fast path that bypasses Go's HTTP server. Affects only performance."`
 	EventLoop              bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, proxy the fast path's sync calls to running replicas on an event loop instead of one goroutine per connection. Affects only performance; turn it off to rule it out when troubleshooting."`
 	IdleTimeout            time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long an idle keep-alive connection from a caller stays open. A load balancer in front needs a shorter idle timeout (60s on AWS), or requests can be lost."`
+	MaxConnectionAge       time.Duration `env:"MAX_CONNECTION_AGE" envDefault:"0s" doc:"Age after which a caller's HTTP/1.1 connection gets Connection: close with its next response, so that new edges receive load. Each connection uses a random 50 to 100 % of it. NTLM and Negotiate connections are exempt. 0 means no limit. The Kubernetes manifests set 60s."`
+	MaxConnectionAgeHTTP2  time.Duration `env:"MAX_CONNECTION_AGE_HTTP2" envDefault:"0s" doc:"Like EDGE_MAX_CONNECTION_AGE for HTTP/2 connections, which get GOAWAY. Open streams continue, but requests on their way are refused, so set it only if all clients retry those, as gRPC clients do."`
 	MaxHeaderBytes         int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Maximum total size of a request's header names and values, in bytes, up to 65536 (which Kerberos tokens may need). Larger requests get 431."`
 	MaxURIBytes            int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Maximum size of a request's path and query, in bytes, up to 49152. Larger requests get 414."`
 	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Also serve the operator routes on the public listener, to callers with an operator key and to loopback callers (if EDGE_INTERNAL_CIDRS includes loopback)."`
@@ -214,7 +216,7 @@ func parseVisibility(text string) (isPublic, isValid bool) {
 // Drain holds the settings for graceful shutdown.
 type Drain struct {
 	// Delay is how long the edge keeps accepting requests after it starts to fail its readiness check.
-	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"On shutdown, how long to keep accepting requests after /ready starts failing, so that load balancers can react. Use 5s on Kubernetes."`
+	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"On shutdown, how long to keep accepting requests after /ready starts failing, so that load balancers can react. Meanwhile, HTTP/1.1 responses have Connection: close. Use 5s on Kubernetes or behind a load balancer."`
 	Timeout time.Duration `env:"DRAIN" envDefault:"30s" doc:"On shutdown, how long to wait for in-flight requests, and then again for async deliveries. Whatever is still running is aborted."`
 }
 
@@ -265,6 +267,10 @@ func (l *Listen) Validate() error {
 		requirePositive(map[string]int64{"MAX_UPGRADED": int64(l.MaxUpgradedConns), "MAX_POLLS": int64(l.MaxLongPolls)}))
 	if _, err := function.ParsePortRanges(l.FunctionPorts); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_LISTEN_PORTS: %w", err))
+	}
+	if l.MaxConnectionAge < 0 || l.MaxConnectionAgeHTTP2 < 0 {
+		errs = append(errs,
+			errors.New("EDGE_MAX_CONNECTION_AGE and EDGE_MAX_CONNECTION_AGE_HTTP2 cannot be negative: use 0 for no limit"))
 	}
 	if l.IdleTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a duration greater than 0", l.IdleTimeout))

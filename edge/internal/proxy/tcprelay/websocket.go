@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// closeHandshakeTimeout is how long the peers of a WebSocket may take to finish their frames, receive a close frame
+// CloseHandshakeTimeout is how long the peers of a WebSocket may take to finish their frames, receive a close frame
 // and disconnect. It is shorter than any stop waits for the edges.
-const closeHandshakeTimeout = 500 * time.Millisecond
+const CloseHandshakeTimeout = 500 * time.Millisecond
 
 // ErrServerStopping is the cause with which the context of RunWebSocket is canceled to close the WebSocket in order.
 var ErrServerStopping = errors.New("the server is about to stop")
@@ -43,7 +43,7 @@ func RunWebSocket(ctx context.Context, client, server net.Conn, toClient, toServ
 // with unread input resets it, which can discard the close frame.
 func (r *relay) closeWebSocket() {
 	r.isClosing.Store(true)
-	time.AfterFunc(closeHandshakeTimeout, r.close)
+	time.AfterFunc(CloseHandshakeTimeout, r.close)
 	_ = r.write(r.client, nil) // a peer that has gone needs no close frame
 	_ = r.write(r.server, nil)
 }

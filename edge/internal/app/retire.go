@@ -1,0 +1,44 @@
+package app
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/serve"
+)
+
+// drainPollInterval is how often a stopping edge checks whether its requests have ended.
+const drainPollInterval = 50 * time.Millisecond
+
+// retirement returns the rule for the connections of callers.
+func (l *Listen) retirement() *serve.Retirement {
+	return &serve.Retirement{
+		MaxAge: l.MaxConnectionAge, MaxAgeHTTP2: l.MaxConnectionAgeHTTP2,
+		Exempts: func(r *http.Request) bool { return header.HasConnectionLogin(r.Header) },
+	}
+}
+
+// retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no other
+// edge has this one's workers.
+func (a *App) retireConns() {
+	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.adminServer} {
+		s.RetireConns()
+	}
+}
+
+// callerTimeout returns how long the connections of callers may drain. That is always enough to close WebSockets.
+func (d *Drain) callerTimeout() time.Duration { return max(d.Timeout, tcprelay.CloseHandshakeTimeout) }
+
+// closeStandingConns closes WebSockets and event streams once no other request is open, or just before the drain times
+// out. It goes on until ctx is done, because a late request may open another.
+func (a *App) closeStandingConns(ctx context.Context) {
+	deadline := time.Now().Add(a.options.Drain.callerTimeout() - tcprelay.CloseHandshakeTimeout)
+	for notify.Sleep(ctx, drainPollInterval) {
+		open := a.publicServer.OpenRequests() + a.internalServer.OpenRequests()
+		a.functions.CloseStandingIf(func(standing int) bool { return standing >= open || time.Now().After(deadline) })
+	}
+}
