@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// chooseEndpoints returns the edges that a slice lists: the ready ones that listen on port, and the listed ones that
+// chooseEndpoints returns the edges that a slice lists: the ready ones that listen on port, and those that
 // are stopping, because some networks and proxies cut the connections of an endpoint that disappears.
 //
 // A silent edge stays as it is in the current slice, so that neither a scaler's start nor an outage of the bus takes a
@@ -32,9 +32,11 @@ func (r *serviceRouting) chooseEndpoints(
 		if isSilent(reports[name], now) {
 			isListening = isListed(edge)
 		}
+		// An edge's report that it has withdrawn its ports can arrive before the news of its pod's deletion.
+		mayHaveWithdrawn := edgePortOf(current) == port && !isSilent(reports[name], now)
 		switch {
 		case edge.address(family) == "":
-		case edge.isStopping && isListed(edge):
+		case edge.isStopping && (isListed(edge) || mayHaveWithdrawn):
 			stopping = append(stopping, edge)
 		case edge.isReady && isListening:
 			ready = append(ready, edge)
@@ -57,12 +59,13 @@ func (r *serviceRouting) chooseEndpoints(
 	return endpoints[:min(len(endpoints), maxSliceEndpoints)]
 }
 
-// edgeEndpoint returns an edge's entry in a slice. A stopping edge is not serving, because it soon closes its ports.
+// edgeEndpoint returns an edge's entry in a slice. A stopping edge is serving until it exits: some networks cut the
+// connections of an endpoint that is not, and kube-proxy falls back to it if no edge is ready.
 func (r *serviceRouting) edgeEndpoint(edge edgePod, family discoveryv1.AddressType) discoveryv1.Endpoint {
 	endpoint := discoveryv1.Endpoint{
 		Addresses: []string{edge.address(family)},
 		Conditions: discoveryv1.EndpointConditions{
-			Ready: new(edge.isReady), Serving: new(edge.isReady), Terminating: new(edge.isStopping),
+			Ready: new(edge.isReady), Serving: new(edge.isReady || edge.isStopping), Terminating: new(edge.isStopping),
 		},
 		TargetRef: &corev1.ObjectReference{Kind: "Pod", Namespace: r.ownNamespace, Name: edge.name, UID: edge.uid},
 	}

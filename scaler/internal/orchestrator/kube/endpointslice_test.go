@@ -255,13 +255,15 @@ func TestSliceListsOnlyReadyEdgesThatListen(t *testing.T) {
 	f.addEdge("a", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) })
 	f.report("a")
 	expect("when an edge terminates", "b", "a")
-	if c := f.slice("shop").Endpoints[1].Conditions; *c.Ready || *c.Serving || !*c.Terminating {
+	if c := f.slice("shop").Endpoints[1].Conditions; *c.Ready || !*c.Serving || !*c.Terminating {
 		t.Errorf("the stopping edge has the conditions %v", &c)
 	}
 	f.addEdge("a", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded })
 	expect("when it has ended", "b")
 	f.report("b")
 	expect("when an edge has closed the port")
+	f.addEdge("b", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) })
+	expect("when its deletion is seen after that", "b")
 }
 
 func TestPortIsReusedOnlyAfterEveryEdgeHasClosedIt(t *testing.T) {
