@@ -65,6 +65,8 @@ spec:
             - {name: EDGE_DRAIN_DELAY, value: 5s}
             # Longer than the default HttpTimeout of 120 s.
             - {name: EDGE_DRAIN, value: 125s}
+            # A Service balances connections, so new edges get load only when callers reconnect.
+            - {name: EDGE_MAX_CONNECTION_AGE, value: 60s}
             - {name: GOMEMLIMIT, value: 400MiB}
           ports:
             - {name: http, containerPort: 5000}

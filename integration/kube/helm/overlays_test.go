@@ -69,10 +69,10 @@ scalePolicy: {labelledNamespaces: true}`},
 // every intended change.
 func TestEarlierValuesRenderTheSameObjects(t *testing.T) {
 	want := parseObjects(t, strings.NewReplacer(
-		"value: 30s", "value: 125s", // EDGE_DRAIN
 		"add to the Role slimfaas-jobs:",
 		"list it in the chart value jobServiceAccounts, or bind a Role of your own to the scaler, with the rule:",
 		"  name: slimfaas-certs-1.2.3\n", "  name: slimfaas-certs-1.2.3\n  annotations: {argocd.argoproj.io/hook: Sync}\n",
+		"value: 30s", "value: 125s\n        - {name: EDGE_MAX_CONNECTION_AGE, value: 60s}", // EDGE_DRAIN, and what follows
 		"terminationGracePeriodSeconds: 80", "terminationGracePeriodSeconds: 270",
 		"  - events\n  verbs:\n  - list\n", "  - events\n  verbs:\n  - list\n  - create\n",
 	).Replace(readFile(t, "testdata/e8beddc9/objects.yaml")))

@@ -9,6 +9,7 @@
 - {name: EDGE_PUBLIC_METRICS, value: "false"}
 - {name: EDGE_DRAIN_DELAY, value: 5s}
 - {name: EDGE_DRAIN, value: 125s}
+- {name: EDGE_MAX_CONNECTION_AGE, value: 60s}
 - name: GOMEMLIMIT
   value: {{ include "slimfaas.goMemory" (list .Values.edge.resources "400MiB") }}
 {{- with .Values.edge }}

@@ -438,6 +438,8 @@ spec:
           value: 5s
         - name: EDGE_DRAIN
           value: 125s
+        - name: EDGE_MAX_CONNECTION_AGE
+          value: 60s
         - name: GOMEMLIMIT
           value: 400MiB
         - name: Data__DefaultVisibility

@@ -453,6 +453,8 @@ spec:
           value: 5s
         - name: EDGE_DRAIN
           value: 125s
+        - name: EDGE_MAX_CONNECTION_AGE
+          value: 60s
         - name: GOMEMLIMIT
           value: 400MiB
         image: slimfaas/edge:dev

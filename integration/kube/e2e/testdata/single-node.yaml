@@ -382,6 +382,8 @@ spec:
           value: 5s
         - name: EDGE_DRAIN
           value: 125s
+        - name: EDGE_MAX_CONNECTION_AGE
+          value: 60s
         - name: GOMEMLIMIT
           value: 400MiB
         - name: EDGE_PEER_ADDRESS
