@@ -174,7 +174,7 @@ var allowances = []allowance{
 		protection: "drain timeout", outcomes: `(101|200|Unavailable) cut|200 ended early`,
 	},
 	{
-		difference: "An edge that shuts down does not wait for upgraded connections. They end when its requests have finished.",
+		difference: "An edge that shuts down does not wait for upgraded connections and event streams. It closes them when its requests have finished.",
 		reason:     "They would never end by themselves, and their clients reconnect to another edge.",
 		protection: "edge stop", outcomes: `101 cut`,
 	},

@@ -218,7 +218,7 @@ var notLimits = map[string]string{
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
 	"It applies only while a replica is being stopped.": `
 		replica.MinHoldTime replica.holdFactor wake.releasePollInterval
-		replica.stopNoticePollInterval replica.stopNoticeTimeout tcprelay.closeHandshakeTimeout`,
+		replica.stopNoticePollInterval replica.stopNoticeTimeout tcprelay.CloseHandshakeTimeout`,
 	"It applies only while the edge shuts down, or has run out of file descriptors.": `
 		EDGE_DRAIN_DELAY serve.shutdownIdleDelay serve.emptyBacklogTimeout serve.backlogDrainTimeout
 		serve.batchCloseTimeout serve.attachTimeout serve.spareDescriptorCount serve.reclaimBatchSize
@@ -227,7 +227,7 @@ var notLimits = map[string]string{
 	"It belongs to a feature that a function or an operator must ask for.": `
 		call.nonWakingWaitTimeout call.nonWakingPollInterval call.leasePollInterval shed.minInterval
 		EDGE_RATE_LIMIT_CPU_HIGH EDGE_RATE_LIMIT_CPU_LOW EDGE_RATE_LIMIT_INTERVAL_MS EDGE_RATE_LIMIT_RETRY_AFTER
-		EDGE_ACCESS_LOG_PER_SECOND`,
+		EDGE_ACCESS_LOG_PER_SECOND EDGE_MAX_CONNECTION_AGE EDGE_MAX_CONNECTION_AGE_HTTP2`,
 	"It applies only between our programs, and to a replica that has left service and acknowledges nothing.": `
 		socket.SilenceTimeout socket.CheckInterval socket.ackDelay socket.checksPerTableRead`,
 	"It affects only what doctor reports.": `replica.bypassReportTTL`,
