@@ -1,5 +1,5 @@
 # Tests on a real Kubernetes cluster. Included by the root Makefile.
-.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-nodes e2e-kube-full
+.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-edges e2e-kube-nodes e2e-kube-full
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
 demo_as = -image $(1)=$(root)/bin/demo-function,PORT=$(2)
@@ -45,7 +45,14 @@ e2e-kube-full: export E2E_TAG_WITHOUT_JOB_NAMESPACES := $(WITHOUT_JOB_NAMESPACES
 e2e-kube-full: KUBE_IMAGES += $(foreach p,edge queue scaler, \
   -image slimfaas/$(p):$(WITHOUT_JOB_NAMESPACES)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_JOB_NAMESPACES))/$(p))
 e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
+	@$(MAKE) e2e-kube-edges
 	@$(MAKE) e2e-kube-nodes
+e2e-kube-edges: override KWOK := false
+e2e-kube-edges: kube-packages build kube-test-programs ## scale the edges from one to four to one under load (needs root)
+	@cd integration && go build -o $(root)/bin/tally ./internal/tally && go test -c -o $(root)/bin/faults.test ./faults
+	@cd integration/kube/e2e && $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) \
+	  -image slimfaas/tally:dev=$(root)/bin/tally,HOST=0.0.0.0,PORT=8080 -- \
+	  env -C ../../faults $(root)/bin/faults.test -test.v -test.run TestEdgesScaleOnKubernetes
 # The other tests inspect the processes and files of a single node, so these get a cluster of their own.
 KUBE_NODES_IMAGES = $(KUBE_IMAGES) $(foreach p,traefik nginx redis-server, \
   -image slimfaas/$(p):dev=$(or $(shell command -v $(p)),$(error e2e-kube-nodes needs $(p) on the PATH)))
