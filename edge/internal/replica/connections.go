@@ -90,7 +90,6 @@ func (l *Lease) TrackConnection(
 		s.open = map[*Connection]struct{}{}
 	}
 	s.open[c] = struct{}{}
-	l.Function.set.connections.Store(c, s)
 	c.update(now)
 	return c
 }
@@ -175,8 +174,10 @@ func (c *Connection) setStanding(isStanding bool) {
 	switch {
 	case isStanding && !c.isStanding:
 		s.standingCount++
+		c.lease.Function.set.standing.Store(c, s)
 	case !isStanding && c.isStanding:
 		s.standingCount--
+		c.lease.Function.set.standing.Delete(c)
 	}
 	c.isStanding = isStanding
 }
@@ -196,7 +197,6 @@ func (c *Connection) end() {
 		c.timer.Stop()
 	}
 	delete(s.open, c)
-	c.lease.Function.set.connections.Delete(c)
 	wasStanding := c.isStanding
 	c.setStanding(false)
 	c.lease.endCall()

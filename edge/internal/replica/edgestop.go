@@ -17,7 +17,7 @@ func (s *Set) CloseStandingIf(isDue func(count int) bool) {
 
 // forEachStandingHTTP calls visit with the mutex of the connection's set held.
 func (s *Set) forEachStandingHTTP(visit func(*Connection)) {
-	for key, value := range s.connections.Range {
+	for key, value := range s.standing.Range {
 		c := key.(*Connection)
 		set := value.(*connectionSet)
 		set.mu.Lock()

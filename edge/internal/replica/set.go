@@ -52,7 +52,7 @@ type Set struct {
 	addressOwners    sync.Map                          // netip.Addr → []addressOwner; read without a lock
 	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
 
-	connections sync.Map // *Connection → *connectionSet, also for replicas that have left the table
+	standing sync.Map // standing *Connection → *connectionSet, also for replicas that have left the table
 
 	eventIndex eventIndex
 
