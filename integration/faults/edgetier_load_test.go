@@ -80,7 +80,7 @@ func (l *tierLoad) repeat(description string, succeeded *atomic.Int64, call func
 	l.clients.Go(func() {
 		for notify.Sleep(l.ctx, rand.N(400*time.Millisecond)) {
 			if err := call(); err != nil {
-				l.t.Errorf("%s failed: %v", description, err)
+				l.t.Errorf("%s failed at %s: %v", description, time.Now().Format(time.StampMilli), err)
 				return
 			}
 			succeeded.Add(1)

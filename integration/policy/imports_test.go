@@ -69,7 +69,7 @@ var allowedImporters = map[string][]string{
 	"github.com/git-pkgs/gitignore":      {"deploy/internal/filewatch"},
 	"github.com/gorilla/websocket": {
 		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin", "integration/harness",
-		"integration/bench/echo",
+		"integration/bench/echo", "integration/internal/tally",
 	},
 	"github.com/hashicorp/raft":        {"queue/internal/raftnode/..."},
 	"github.com/hashicorp/raft-boltdb": {"queue/internal/raftnode/..."},

@@ -22,8 +22,8 @@ func (l *Listen) retirement() *serve.Retirement {
 	}
 }
 
-// retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no other
-// edge has this one's workers.
+// retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no
+// other edge has this one's workers.
 func (a *App) retireConns() {
 	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.adminServer} {
 		s.RetireConns()
