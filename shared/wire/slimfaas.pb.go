@@ -9008,8 +9008,11 @@ func (x *BusyReplica) GetOpen() uint32 {
 
 // LoadAsk asks the other edges for full reports now, because this edge's dashboard is open.
 type LoadAsk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Edge          string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Edge  string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`
+	// If the request has a reply subject, each edge sends its report there, and includes only these functions and those
+	// with pending requests or recent failures. Older edges publish a full report instead.
+	Functions     []string `protobuf:"bytes,2,rep,name=functions,proto3" json:"functions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9049,6 +9052,13 @@ func (x *LoadAsk) GetEdge() string {
 		return x.Edge
 	}
 	return ""
+}
+
+func (x *LoadAsk) GetFunctions() []string {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
 }
 
 // Attempt is an edge's record of one attempt of an async call, or of one event delivery including its retries.
@@ -11595,9 +11605,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x10attempt_takes_ms\x18\x06 \x01(\x04R\x0eattemptTakesMs\";\n" +
 	"\vBusyReplica\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12\x12\n" +
-	"\x04open\x18\x02 \x01(\rR\x04open\"\x1d\n" +
+	"\x04open\x18\x02 \x01(\rR\x04open\";\n" +
 	"\aLoadAsk\x12\x12\n" +
-	"\x04edge\x18\x01 \x01(\tR\x04edge\"\x9e\x02\n" +
+	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x1c\n" +
+	"\tfunctions\x18\x02 \x03(\tR\tfunctions\"\x9e\x02\n" +
 	"\aAttempt\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x12\n" +
 	"\x04call\x18\x02 \x01(\fR\x04call\x12\x14\n" +
