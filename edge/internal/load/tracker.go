@@ -35,9 +35,11 @@ type Tracker struct {
 	createdAt      time.Time
 	fullReportDue  atomic.Bool
 	reporterSignal notify.Signal // wakes the Reporter for an immediate report
+	queries        chan query
 
-	mu        sync.Mutex // guards functions; not taken on the hot path
-	functions map[string]*Function
+	mu              sync.Mutex // guards the fields below, and Function.rules; not taken on the hot path
+	functions       map[string]*Function
+	hasStaleWindows bool
 
 	changedFunctionsMu sync.Mutex  // guards changedFunctions
 	changedFunctions   []*Function // functions passed to MarkChanged; saves scanning all of them
@@ -45,7 +47,10 @@ type Tracker struct {
 
 // NewTracker returns an empty Tracker.
 func NewTracker() *Tracker {
-	return &Tracker{createdAt: time.Now(), reporterSignal: notify.NewSignal(), functions: map[string]*Function{}}
+	return &Tracker{
+		createdAt: time.Now(), reporterSignal: notify.NewSignal(), queries: make(chan query, maxQueries),
+		functions: map[string]*Function{},
+	}
 }
 
 // Function returns the counters of a function, creating them on first use. name must come from the function
@@ -67,6 +72,7 @@ func (t *Tracker) Remove(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.functions, name)
+	t.hasStaleWindows = true
 }
 
 // ActiveCount returns the number of sync calls, deliveries and pending requests over all functions. Unlike
@@ -118,7 +124,7 @@ type Function struct {
 	tracker *Tracker
 
 	// activeCount is syncCalls + pending + deliveries. The function is reported at once when it reaches or
-	// leaves 0.
+	// leaves 0, unless its traffic is steady.
 	activeCount      atomic.Int64
 	syncCalls        atomic.Int64 // open sync calls and streams, except NonWaking calls and idle streams
 	streams          atomic.Int64 // sync calls whose response has begun but not ended
@@ -133,6 +139,14 @@ type Function struct {
 	syncBusyTime     busyTime
 	deliveryBusyTime busyTime
 	isMarkedChanged  atomic.Bool // listed in Tracker.changedFunctions
+
+	// These fields decide which calls are left to the periodic report; see minSteadyCalls.
+	rules               windowRules
+	window              atomic.Int64 // in nanoseconds; there is none unless it is positive
+	publishedActivityAt atomic.Int64 // lastActivityAt in the last report, where the window begins
+	steadyCalls         atomic.Int64
+	isDraining          atomic.Bool
+	reportsIdle         atomic.Bool // the scalers may take the function for active, so they must be told when that ends
 }
 
 // BeginCall counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
@@ -168,7 +182,9 @@ func (f *Function) BeginPending() (end func()) {
 		f.stalledSince.Store(f.tracker.nowNanos())
 	}
 	f.pending.Add(1)
+	f.steadyCalls.Store(0)
 	f.incActive()
+	f.reportActive()
 	return func() {
 		f.stalledSince.Store(f.tracker.nowNanos())
 		f.pending.Add(-1)
@@ -244,14 +260,15 @@ func (f *Function) MarkChanged() {
 }
 
 func (f *Function) incActive() {
-	if f.activeCount.Add(1) == 1 {
+	if f.activeCount.Add(1) == 1 && !f.countSteadyCall(f.tracker.nowNanos()) {
+		f.reportsIdle.Store(true)
 		f.MarkChanged()
 	}
 }
 
 func (f *Function) decActive() {
 	f.lastActivityAt.Store(f.tracker.nowNanos())
-	if f.activeCount.Add(-1) == 0 {
+	if f.activeCount.Add(-1) == 0 && f.reportsIdle.Swap(false) {
 		f.MarkChanged()
 	}
 }
@@ -304,6 +321,7 @@ func (c *Call) MarkStanding(isSilent bool) {
 	c.isStanding = true
 	c.isSilent = isSilent
 	c.countStanding(1)
+	c.function.reportActive() // a drain would close the connection instead of waiting for it
 }
 
 // countStanding adds delta to those counts of standing connections that include the call.
@@ -341,6 +359,7 @@ func (c *Call) MarkActive() {
 	c.function.syncCalls.Add(1)
 	c.function.syncBusyTime.beginCall(c.function.tracker.nowMicros())
 	c.function.incActive()
+	c.function.reportActive()
 }
 
 // End stops counting the call. Further calls of End do nothing.
