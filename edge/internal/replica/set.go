@@ -102,9 +102,7 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	if f == nil {
 		return
 	}
-	if len(f.DrainingReplicas()) > 0 {
-		f.load.MarkChanged()
-	}
+	f.load.Configure(f.Spec(), len(f.DrainingReplicas()) > 0)
 	if f.HasSyncLimit() {
 		s.markSlotsChanged(f.name) // give back the slots of removed replicas, and request slots for new ones
 	}
