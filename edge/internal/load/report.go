@@ -27,7 +27,8 @@ const (
 const changeRepeatCount = 2
 
 // Reporter publishes a Tracker's counts to the scalers. It reports a function immediately when it becomes
-// active or idle, other changes every second, and all functions every 5 s in a full report of numbered parts.
+// active or idle, unless its traffic is steady. It reports other changes every second, and all functions every 5 s in
+// a full report of numbered parts.
 type Reporter struct {
 	Tracker  *Tracker
 	EdgeName string
@@ -88,6 +89,8 @@ func (r *Reporter) Run(ctx context.Context) {
 		case <-changeTicker.C:
 			// The periodic check considers all functions, not only the marked ones.
 			r.reportChanges(false)
+		case q := <-r.Tracker.queries:
+			r.respondTo(q)
 		case <-r.Tracker.reporterSignal:
 			// An immediate report covers only the functions that were marked as changed.
 			r.reportChanges(true)
@@ -110,6 +113,7 @@ func (t *Tracker) RequestFullReport() {
 // reportChanges publishes the functions that differ from their last report. If markedOnly is set, it
 // considers only those marked by Function.MarkChanged.
 func (r *Reporter) reportChanges(markedOnly bool) {
+	r.Tracker.updateWindows()
 	if r.Tracker.fullReportDue.Swap(false) || r.Epoch() != r.reportedEpoch {
 		r.reportAll()
 		return
@@ -141,10 +145,25 @@ func (r *Reporter) reportChanges(markedOnly bool) {
 			continue
 		}
 		functions = append(functions, current)
-		r.lastReported[f.name], r.reportedActivityAt[f.name] = current, lastActivityAt
+		r.recordReported(f, current, lastActivityAt)
 	}
 	if len(functions) > 0 {
-		r.publish(functions, false)
+		r.send(r.Publish, functions, false, nil)
+	}
+}
+
+// recordReported notes what the scalers are told about a function. If that includes open calls, their end is
+// reported at once, because it starts the idle timeout.
+func (r *Reporter) recordReported(f *Function, report *wire.FunctionLoad, lastActivityAt int64) {
+	r.lastReported[f.name] = report
+	r.reportedActivityAt[f.name] = lastActivityAt
+	f.publishedActivityAt.Store(lastActivityAt)
+	if report.InFlight+report.Streams+report.Parked+report.Deliveries == 0 {
+		return
+	}
+	f.reportsIdle.Store(true)
+	if f.activeCount.Load() == 0 && f.reportsIdle.Swap(false) { // they have ended since the counters were read
+		f.MarkChanged()
 	}
 }
 
@@ -172,12 +191,16 @@ func (r *Reporter) reportAll() {
 			continue // r.lastReported was just cleared, so this means that it was never called
 		}
 		current, lastActivityAt := r.readCounters(f)
-		r.lastReported[f.name], r.reportedActivityAt[f.name] = current, lastActivityAt
+		r.recordReported(f, current, lastActivityAt)
 		if hasActivity(current) || current.ActiveBefore {
 			functions = append(functions, current)
 		}
 	}
-	r.publish(functions, true)
+	var listeners *wire.Listeners
+	if r.Listeners != nil {
+		listeners = r.Listeners()
+	}
+	r.send(r.Publish, functions, true, listeners)
 }
 
 // readCounters reads a function's counters. lastActivityAt is read first, so that a call that ends during the
@@ -265,14 +288,12 @@ func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivity
 		})
 }
 
-// publish sends the functions in as many messages as their size requires. The parts of a full report are
+// send passes the functions to publish, in as many messages as their size requires. The parts of a full report are
 // numbered.
-func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
+func (r *Reporter) send(
+	publish func(*wire.LoadReport) error, functions []*wire.FunctionLoad, isFullReport bool, listeners *wire.Listeners,
+) {
 	slices.SortFunc(functions, func(a, b *wire.FunctionLoad) int { return cmp.Compare(a.Function, b.Function) })
-	var listeners *wire.Listeners
-	if isFullReport && r.Listeners != nil {
-		listeners = r.Listeners()
-	}
 	parts, partBytes := [][]*wire.FunctionLoad{nil}, proto.Size(listeners)
 	for _, f := range functions {
 		entryBytes := proto.Size(f) + 4
@@ -294,6 +315,6 @@ func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
 		if isFullReport {
 			message.Part, message.Parts = uint32(i), uint32(len(parts))
 		}
-		_ = r.Publish(message) // the bus counts failures, and the next report makes up for this one
+		_ = publish(message) // the bus counts failures, and the next report makes up for this one
 	}
 }
