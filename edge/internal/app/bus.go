@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -17,9 +18,13 @@ func (a *App) subscribeAll() (stop func()) {
 		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.AddHint(m) }),
 		// With a hello, another edge announces that it is alive.
 		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.edgeRoster.HandleHello(m) }),
-		subscribe(a, wire.SubjectLoadRequest, func(m *wire.LoadAsk, _ string) {
-			if m.GetEdge() != a.options.Name {
+		subscribe(a, wire.SubjectLoadRequest, func(m *wire.LoadAsk, replySubject string) {
+			switch {
+			case m.GetEdge() == a.options.Name:
+			case replySubject == "":
 				a.loadTracker.RequestFullReport()
+			default:
+				a.loadTracker.Query(m.GetFunctions(), func(r *wire.LoadReport) error { return a.bus.Respond(replySubject, r) })
 			}
 		}),
 		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, replySubject string) {
@@ -61,6 +66,22 @@ func subscribe[M any, P interface {
 		return func() {}
 	}
 	return stop
+}
+
+// newScrapeChecker returns the health checker for metrics. Every edge is scraped, so asking the others for all their
+// load would cost edges² × functions.
+func (a *App) newScrapeChecker() *dashboard.HealthChecker {
+	collector := a.newDashboardCollector()
+	collector.QueryLoad = func(functions []string, handle func(*wire.LoadReport)) (stop func(), err error) {
+		query := &wire.LoadAsk{Edge: a.options.Name, Functions: functions}
+		return a.bus.RequestStream(wire.SubjectLoadRequest, query, func(reply []byte, err error) {
+			var report wire.LoadReport
+			if err == nil && proto.Unmarshal(reply, &report) == nil { // otherwise the collector asks again
+				handle(&report)
+			}
+		})
+	}
+	return dashboard.NewHealthChecker(collector)
 }
 
 func (a *App) requestOnBus(ctx context.Context, subject string, m proto.Message) ([]byte, error) {

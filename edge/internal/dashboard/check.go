@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -97,11 +98,46 @@ func (c *HealthChecker) startCheck() <-chan struct{} {
 	return c.checkDone
 }
 
-// pollOnce queries the queue and the other edges once, and waits for their responses.
+// pollOnce queries the queue and the other edges, and waits for their responses.
 func (c *Collector) pollOnce(ctx context.Context) {
+	requested := c.functionsToQuery(time.Now())
 	var queuePoll sync.WaitGroup
 	queuePoll.Go(func() { c.pollQueue(ctx) })
-	defer queuePoll.Wait()
+	c.pollEdges(ctx, requested)
+	queuePoll.Wait()
+	// The responses may have revealed a problem that only all edges together can judge.
+	needed := c.functionsToQuery(time.Now())
+	if slices.ContainsFunc(needed, func(name string) bool {
+		_, wasRequested := slices.BinarySearch(requested, name)
+		return !wasRequested
+	}) {
+		c.pollEdges(ctx, needed)
+	}
+}
+
+// functionsToQuery returns the sorted names of the functions whose issues also depend on the edges that see no problem.
+// Their successes may outweigh another edge's failures, and their attempts show that a backlog is moving.
+func (c *Collector) functionsToQuery(now time.Time) (names []string) {
+	otherEdges := c.OtherEdgeIDs()
+	if c.QueryLoad == nil || len(otherEdges) == 0 {
+		return nil
+	}
+	c.mu.Lock()
+	backlogs := c.backlogs
+	c.mu.Unlock()
+	for _, f := range c.Functions.All() {
+		total := c.localLoad(f, now)
+		c.peerLoads.addLoadTo(&total, now, otherEdges, f.Name())
+		asyncCalls := backlogs[f.Name()]
+		if total.recentCalls.MayBeFailing(now) || !asyncCalls.oldestDueAt.IsZero() || !asyncCalls.stall.Since.IsZero() {
+			names = append(names, f.Name())
+		}
+	}
+	return names
+}
+
+// pollEdges replaces the known load of the other edges. functions is the argument for QueryLoad.
+func (c *Collector) pollEdges(ctx context.Context, functions []string) {
 	c.peerLoads.reset()
 	otherEdges := c.OtherEdgeIDs()
 	if len(otherEdges) == 0 {
@@ -109,16 +145,31 @@ func (c *Collector) pollOnce(ctx context.Context) {
 	}
 	waitCtx, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
-	defer c.SubscribeLoadReports(func(m *wire.LoadReport) {
+	apply := func(m *wire.LoadReport) {
+		if waitCtx.Err() != nil {
+			return
+		}
 		c.peerLoads.applyReport(time.Now(), m)
 		if !c.peerLoads.lacksFullReport(otherEdges) {
 			stopWaiting()
 		}
-	})()
+	}
+	defer c.SubscribeLoadReports(apply)() // older edges respond to a query here too
 	for range maxReportRequests {
-		c.RequestLoadReports()
+		defer c.requestLoad(functions, apply)() // a late reply still counts
 		if !notify.Sleep(waitCtx, reportTimeout) {
 			return
 		}
 	}
+}
+
+// requestLoad sends a query. If that is not possible, as when it exceeds a bus message, it requests full reports.
+func (c *Collector) requestLoad(functions []string, handle func(*wire.LoadReport)) (stop func()) {
+	if c.QueryLoad != nil {
+		if stop, err := c.QueryLoad(functions, handle); err == nil {
+			return stop
+		}
+	}
+	c.RequestLoadReports()
+	return func() {}
 }

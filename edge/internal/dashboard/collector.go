@@ -43,6 +43,10 @@ type Collector struct {
 	// asks the other edges to report the load of all functions, not only what has changed.
 	SubscribeLoadReports func(handle func(*wire.LoadReport)) (stop func())
 	RequestLoadReports   func()
+	// QueryLoad, if not nil, makes a HealthChecker fetch only the load that its issues depend on, which leaves its
+	// summaries incomplete. It asks the other edges about the given functions and those that have problems there, and
+	// passes the replies to handle until stop is called.
+	QueryLoad func(functions []string, handle func(*wire.LoadReport)) (stop func(), err error)
 	// TypicalStartTime returns a function's usual cold start time, or 0 if unknown.
 	TypicalStartTime func(*replica.Function) time.Duration
 	// FetchQueueStats returns the queue's statistics of async calls by function, which must include dead

@@ -51,7 +51,9 @@ func (r *Roster) HandleHello(hello *wire.EdgeHello) {
 	if hello.GetIncarnation() == "" || hello.GetIncarnation() == r.Incarnation {
 		return
 	}
-	r.expirePeersLocked()
+	if len(r.lastHelloAt) >= maxPeers {
+		r.expirePeersLocked()
+	}
 	if r.lastHelloAt == nil {
 		r.lastHelloAt = map[string]time.Time{}
 	}

@@ -1,0 +1,166 @@
+package dashboard_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// edgeTier is a scraped edge and two others, which have served 20 functions.
+type edgeTier struct {
+	collector   *dashboard.Collector
+	peers       []*replica.Function // the function f0 at each other edge
+	backlog     wire.DemandReport
+	subscriber  atomic.Pointer[func(*wire.LoadReport)]
+	loadsPassed atomic.Int64 // entries in the replies to queries
+}
+
+func startEdgeTier(t *testing.T) *edgeTier {
+	var records []*wire.FunctionRecord
+	for i := range 20 {
+		records = append(records, &wire.FunctionRecord{
+			Name: fmt.Sprint("f", i), Wanted: 1, Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+		})
+	}
+	c := newCollector(records...)
+	tier := &edgeTier{collector: c}
+	c.OtherEdgeIDs = func() []string { return []string{"a", "b"} }
+	trackers := []*load.Tracker{tier.startPeer(t, "a", records), tier.startPeer(t, "b", records)}
+	c.FetchQueueStats = func(context.Context) (*wire.DemandReport, error) { return &tier.backlog, nil }
+	c.FetchQueueMembers = func(context.Context) (*wire.ClusterResponse, error) {
+		return &wire.ClusterResponse{Leader: "queue-0"}, nil
+	}
+	c.SubscribeLoadReports = func(handle func(*wire.LoadReport)) func() {
+		tier.subscriber.Store(&handle)
+		return func() { tier.subscriber.Store(nil) }
+	}
+	c.RequestLoadReports = func() {
+		for _, tracker := range trackers {
+			tracker.RequestFullReport()
+		}
+	}
+	c.QueryLoad = func(functions []string, handle func(*wire.LoadReport)) (func(), error) {
+		for _, tracker := range trackers {
+			tracker.Query(functions, func(m *wire.LoadReport) error {
+				tier.loadsPassed.Add(int64(len(m.Functions)))
+				handle(m)
+				return nil
+			})
+		}
+		return func() {}, nil
+	}
+	time.Sleep(20500 * time.Millisecond) // between two periodic reports
+	return tier
+}
+
+func (tier *edgeTier) startPeer(t *testing.T, id string, records []*wire.FunctionRecord) *load.Tracker {
+	tracker := load.NewTracker()
+	functions := replica.NewSet(tracker)
+	for _, record := range records {
+		functions.Apply(record, &function.Specification{})
+		tracker.Function(record.Name).RecordActivity()
+	}
+	tier.peers = append(tier.peers, functions.All()[0])
+	reporter := &load.Reporter{
+		Tracker: tracker, Incarnation: id, Epoch: functions.Epoch,
+		DrainingReplicas: func(string) []*wire.DrainReport { return nil },
+		Outcomes: func(name string, now time.Time) health.RecentCalls {
+			f, _ := functions.Get(name)
+			return f.Outcomes.Snapshot(now)
+		},
+		Publish: func(m *wire.LoadReport) error {
+			if handle := tier.subscriber.Load(); handle != nil {
+				(*handle)(m)
+			}
+			return nil
+		},
+	}
+	go reporter.Run(t.Context())
+	return tracker
+}
+
+func (tier *edgeTier) failCalls() {
+	for range 5 {
+		tier.peers[0].Outcomes.Record(500)
+	}
+}
+
+func (tier *edgeTier) queueCalls() {
+	tier.backlog.Functions = []*wire.FunctionDemand{{Function: "f0", Queued: 9, OldestMs: 15_000}}
+}
+
+func TestScrapeFindsIssuesOfAllEdgesWithoutFullReports(t *testing.T) {
+	t.Parallel()
+	failing := []health.Kind{health.CallsFailing}
+	stuck := []health.Kind{health.CallsStuck}
+	for name, c := range map[string]struct {
+		prepare func(*edgeTier)
+		want    []health.Kind
+		loads   int64
+	}{
+		"healthy":                  {func(*edgeTier) {}, nil, 0},
+		"failures at another edge": {(*edgeTier).failCalls, failing, 3},
+		"successes at a third edge outweigh them": {func(tier *edgeTier) {
+			tier.failCalls()
+			for range 100 {
+				tier.peers[1].Outcomes.Record(200)
+			}
+		}, nil, 3},
+		"old failures": {func(tier *edgeTier) {
+			tier.failCalls()
+			time.Sleep(61 * time.Second)
+		}, nil, 0},
+		"pending request": {func(tier *edgeTier) {
+			tier.peers[0].Load().BeginPending()
+			time.Sleep(11 * time.Second)
+		}, stuck, 1},
+		"stuck backlog": {(*edgeTier).queueCalls, stuck, 2},
+		"another edge delivers the backlog": {func(tier *edgeTier) {
+			tier.queueCalls()
+			tier.peers[1].Outcomes.RecordAttempt(200, time.Millisecond)
+		}, nil, 2},
+		"older edges publish full reports": {func(tier *edgeTier) {
+			tier.failCalls()
+			tier.collector.QueryLoad = func([]string, func(*wire.LoadReport)) (func(), error) {
+				tier.collector.RequestLoadReports()
+				return func() {}, nil
+			}
+		}, failing, 0},
+		"the query cannot be sent": {func(tier *edgeTier) {
+			tier.failCalls()
+			tier.collector.QueryLoad = func([]string, func(*wire.LoadReport)) (func(), error) {
+				return nil, errors.New("too large")
+			}
+		}, failing, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tier := startEdgeTier(t)
+				c.prepare(tier)
+				checker := dashboard.NewHealthChecker(tier.collector)
+				go checker.Run(t.Context())
+				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				defer cancel()
+				issues, ok := checker.Issues(ctx)
+				if !ok || !slices.EqualFunc(issues, c.want, func(i health.Issue, k health.Kind) bool { return i.Kind == k }) {
+					t.Errorf("got %+v, %t; want %v", issues, ok, c.want)
+				}
+				if got := tier.loadsPassed.Load(); got != c.loads {
+					t.Errorf("the replies had %d entries, want %d", got, c.loads)
+				}
+			})
+		})
+	}
+}
