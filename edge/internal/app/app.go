@@ -109,6 +109,7 @@ type App struct {
 	waitingPage    call.WaitingPage
 	dashboardFeed  *dashboard.Feed
 	healthChecker  *dashboard.HealthChecker
+	scrapeChecker  *dashboard.HealthChecker
 	api            *httpapi.API
 	dataIsPublic   bool
 	workerHub      *worker.Hub
@@ -285,6 +286,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	}
 	collector := a.newDashboardCollector()
 	a.healthChecker = dashboard.NewHealthChecker(a.newDashboardCollector())
+	a.scrapeChecker = a.newScrapeChecker()
 	a.dashboardFeed = dashboard.NewFeed(collector.Collect, collector.Poll)
 	a.buildServers()
 	return a, nil
@@ -392,6 +394,7 @@ func (a *App) Run(ctx context.Context) error {
 	backgroundTasks.Go(func() error { a.tuneHeap(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.waker.Run(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { a.healthChecker.Run(backgroundCtx); return nil })
+	backgroundTasks.Go(func() error { a.scrapeChecker.Run(backgroundCtx); return nil })
 	backgroundTasks.Go(func() error { deadpeer.Run(backgroundCtx, a.log); return nil })
 	if a.tlsFiles != nil {
 		backgroundTasks.Go(func() error { return a.tlsFiles.Run(backgroundCtx) })

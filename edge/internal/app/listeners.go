@@ -65,7 +65,7 @@ func (a *App) buildServers() {
 		SkippedSubscribers:   a.eventPublisher.SkippedCount,
 		DelegatedEventCounts: a.eventPublisher.DelegationCounts,
 	})
-	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),
+	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.scrapeChecker.Issues),
 		metrics.NewWorkersGauge(a.workerHub.ConnCount), metrics.StallCollector(stallBudget.Stats))
 	metricsHandler := obs.Handler(registry, a.log)
 
