@@ -150,6 +150,8 @@ func (t *leaderTerm) waitForEvent(
 		case <-digestTicks:
 			t.publishDigest()
 			t.Publisher.PruneDeletions(time.Now(), wire.DeletionRetention)
+			t.NotifyDemandChanged() // the periodic reports are due now too, and share the pass
+			continue
 		case <-saveTicks:
 			t.saveActivityAsync(ctx)
 		case snapshot := <-poller.snapshots:
