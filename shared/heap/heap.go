@@ -1,8 +1,10 @@
 // Package heap tunes the garbage collector to run less often in programs with a small heap. Headroom is how
-// much a program may allocate between two collections.
+// much a program may allocate between two collections. A program that allocates little gives its headroom
+// back to the operating system.
 package heap
 
 import (
+	"context"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -35,7 +37,7 @@ const (
 // currentTuner is the tuner that was started last, or nil.
 var currentTuner atomic.Pointer[gcTuner]
 
-// EnsureHeadroom keeps the headroom at 32 MiB or more until release is called. Without it, a busy queue node
+// EnsureHeadroom keeps a busy program's headroom at 32 MiB or more until release is called. Without it, a queue node
 // with a live heap of a few megabytes spends a fifth of its CPU time collecting garbage.
 //
 // With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get more only
@@ -69,10 +71,17 @@ func startTuner(discountsBuffers bool) (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	tuner := &gcTuner{gcPercent: defaultPercent, discountsBuffers: discountsBuffers}
+	tuner := &gcTuner{gcPercent: defaultPercent, discountsBuffers: discountsBuffers, allocatedAtInterval: allocatedBytes()}
 	tuner.adjustAndRearm()
 	currentTuner.Store(tuner)
-	return tuner.release
+	ctx, cancel := context.WithCancel(context.Background())
+	var trimmer sync.WaitGroup
+	trimmer.Go(func() { tuner.trimWhenQuiet(ctx) })
+	return func() {
+		cancel()
+		trimmer.Wait()
+		tuner.release()
+	}
 }
 
 // A gcTuner adjusts the GC percentage to the live heap after each collection.
@@ -82,6 +91,9 @@ type gcTuner struct {
 	mu            sync.Mutex
 	gcPercent     int
 	conserveUntil time.Time
+	isQuiet       bool
+	// These are the values of allocatedBytes when the current quietInterval began, and at the last trim.
+	allocatedAtInterval, allocatedAtTrim uint64
 	// released is true once tuning has stopped and Go's default has been restored.
 	released bool
 }
@@ -102,9 +114,12 @@ func (g *gcTuner) adjustAndRearm() {
 // adjust sets the GC percentage for the current live heap. g.mu must be held.
 func (g *gcTuner) adjust() {
 	live := max(liveBytes(), 1)
+	g.isQuiet = g.isQuiet && allocatedBytes()-g.allocatedAtInterval < maxQuietBytes
 	switch {
 	case time.Now().Before(g.conserveUntil):
 		g.setPercent(int(min(max(conservePercent, conserveHeadroomBytes*defaultPercent/live), maxPercent)))
+	case g.isQuiet:
+		g.setPercent(min(quietPercent, int(minHeadroomBytes*defaultPercent/live)+1))
 	case g.discountsBuffers:
 		g.setPercent(gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes"))))
 	default:

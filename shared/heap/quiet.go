@@ -1,0 +1,49 @@
+package heap
+
+import (
+	"context"
+	"runtime"
+	"runtime/debug"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// A program is quiet after a quietInterval in which it allocated less than maxQuietBytes, and until it exceeds that.
+// Collections are then rare even without extra headroom, so GOGC is at most quietPercent.
+const (
+	quietInterval = 15 * time.Second
+	maxQuietBytes = minHeadroomBytes / 4
+	quietPercent  = defaultPercent / 2
+)
+
+// trimWhenQuiet returns unused memory to the operating system whenever the program becomes quiet, until ctx is done.
+// Go's own scavenger would take minutes.
+func (g *gcTuner) trimWhenQuiet(ctx context.Context) {
+	for notify.Sleep(ctx, time.Until(notify.AlignedDeadline(quietInterval))) {
+		if g.endInterval() {
+			runtime.GC() // the contents of a sync.Pool survive one collection
+			debug.FreeOSMemory()
+		}
+	}
+}
+
+// endInterval decides whether the program is quiet, and reports whether to trim the heap.
+func (g *gcTuner) endInterval() (shouldTrim bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	allocated := allocatedBytes()
+	wasQuiet := g.isQuiet
+	g.isQuiet = allocated-g.allocatedAtInterval < maxQuietBytes
+	g.allocatedAtInterval = allocated
+	g.adjust()
+	// Collecting a large heap is expensive, so it has to be earned by as much allocation as in Go's own pacing.
+	if wasQuiet || !g.isQuiet || allocated-g.allocatedAtTrim < liveBytes() {
+		return false
+	}
+	g.allocatedAtTrim = allocated
+	return true
+}
+
+// allocatedBytes returns the total size of all allocations so far.
+func allocatedBytes() uint64 { return readMetric("/gc/heap/allocs:bytes") }
