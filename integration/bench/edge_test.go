@@ -42,6 +42,7 @@ type proxyTarget struct {
 	addr          string // host:port
 	pathPrefix    string // precedes "small" or "large" in the URL path
 	pids          []int
+	allPIDs       []int        // also those of the queue and the scaler
 	cert          *certificate // nil without TLS
 	adminAddr     string       // host:port; SlimFaas only
 	dashboardAddr string       // host:port; SlimFaas only
@@ -339,7 +340,7 @@ func startEdgeWithTLS(
 	})
 	target := &proxyTarget{
 		addr: strings.TrimPrefix(c.URL(0), "http://"), pathPrefix: "/function/bench/", pids: []int{c.PID("edge-0")},
-		cert: cert,
+		allPIDs: programPIDs(c), cert: cert,
 	}
 	target.adminAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
 	target.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])

@@ -175,6 +175,9 @@ func (c *rawHTTPConn) roundTrip(method, path string, body []byte, wantStatus int
 			}
 		}
 	}
+	if method == "HEAD" {
+		contentLength = 0
+	}
 	if _, err := c.reader.Discard(contentLength); err != nil {
 		return err
 	}

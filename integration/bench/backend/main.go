@@ -59,6 +59,9 @@ func serve(conn net.Conn) error {
 		if bytes.Contains(line, []byte("/large ")) {
 			response = largeResponse
 		}
+		if bytes.HasPrefix(line, []byte("HEAD ")) {
+			response = response[:bytes.LastIndexByte(response, '\n')+1]
+		}
 		contentLength, isChunked := 0, false
 		for {
 			line, err := reader.ReadSlice('\n')
