@@ -112,6 +112,7 @@ func (l *loop) run() {
 		if len(l.timedConns) > 0 {
 			timeout = deadlineCheckInterval
 		}
+		l.poller.setMostlyIdle(l.usage.isMostlyIdle)
 		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedLoopCount.Load() <= maxLoopsHoldingP)
 		l.now = time.Now()
 		canAccept := false

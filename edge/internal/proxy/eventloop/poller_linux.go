@@ -1,6 +1,7 @@
 package eventloop
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"syscall"
@@ -18,12 +19,13 @@ const supported = true
 // readEvents is the edge-triggered interest in input.
 const readEvents = unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET
 
-// poller is an epoll instance that implements upstream.Watcher. It must not be registered with Go's
+// poller is an epoll instance that implements upstream.Watcher. That of a busy loop must not be registered with Go's
 // netpoller, which would wake another thread for every event.
 type poller struct {
 	epollFD int
 	wakeFD  int // an eventfd that wake writes to, in order to interrupt wait
 	events  [256]event
+	netpoll netpollWaiter
 
 	mu     sync.RWMutex // guards closed, so that the descriptors are not used after close
 	closed bool
@@ -56,7 +58,7 @@ func newPoller() (p *poller, err error) {
 		_ = unix.Close(p.epollFD)
 		return nil, fmt.Errorf("creating an eventfd: %w", err)
 	}
-	if err := p.Watch(p.wakeFD); err != nil {
+	if err := errors.Join(p.Watch(p.wakeFD), p.netpoll.open()); err != nil {
 		p.close()
 		return nil, err
 	}
@@ -104,26 +106,13 @@ func (p *poller) wake() {
 }
 
 // wait blocks until there are socket events, wake is called, or the timeout passes.
-//
-// The Go runtime takes the P (the scheduler's right to run Go code) from a thread that stays in a system call
-// for 20 µs, and keeps another thread polling for such calls. For short waits that costs more than it gains.
-// If holdP is set, the wait therefore begins as a raw system call that the runtime does not see.
 func (p *poller) wait(timeout time.Duration, holdP bool) (events []event, woken bool) {
-	rawTimeoutMs := uintptr(0)
-	if holdP {
-		rawTimeoutMs = uintptr(maxWaitHoldingP.Milliseconds())
-	}
-	//nolint:gosec // the kernel fills the array
-	eventsPtr, maxEvents := unsafe.Pointer(&p.events[0]), uintptr(len(p.events))
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(eventsPtr), maxEvents,
-		rawTimeoutMs, 0, 0)
-	if errno == 0 && n == 0 {
-		timeoutMs := -1
-		if timeout != noTimeout {
-			timeoutMs = int(timeout.Milliseconds())
-		}
-		n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(eventsPtr), maxEvents,
-			uintptr(timeoutMs), 0, 0)
+	var n uintptr
+	var errno syscall.Errno
+	if p.netpoll.isEnabled {
+		n, errno = p.waitInNetpoller(timeout)
+	} else {
+		n, errno = p.waitInKernel(timeout, holdP)
 	}
 	if errno != 0 {
 		return nil, false // interrupted by a signal
@@ -139,10 +128,42 @@ func (p *poller) wait(timeout time.Duration, holdP bool) (events []event, woken 
 	return events, woken
 }
 
+// waitInKernel fills p.events, and returns their number.
+//
+// The Go runtime takes the P (the scheduler's right to run Go code) from a thread that stays in a system call
+// for 20 µs, and keeps another thread polling for such calls. For short waits that costs more than it gains.
+// If holdP is set, the wait therefore begins as a raw system call that the runtime does not see.
+func (p *poller) waitInKernel(timeout time.Duration, holdP bool) (n uintptr, errno syscall.Errno) {
+	var rawTimeout time.Duration
+	if holdP {
+		rawTimeout = maxWaitHoldingP
+	}
+	n, errno = p.waitHoldingP(rawTimeout)
+	if errno != 0 || n != 0 {
+		return n, errno
+	}
+	timeoutMs := -1
+	if timeout != noTimeout {
+		timeoutMs = int(timeout.Milliseconds())
+	}
+	//nolint:gosec // the kernel fills the array
+	n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(unsafe.Pointer(&p.events[0])),
+		uintptr(len(p.events)), uintptr(timeoutMs), 0, 0)
+	return n, errno
+}
+
+func (p *poller) waitHoldingP(timeout time.Duration) (n uintptr, errno syscall.Errno) {
+	//nolint:gosec // the kernel fills the array
+	n, _, errno = unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(unsafe.Pointer(&p.events[0])),
+		uintptr(len(p.events)), uintptr(timeout.Milliseconds()), 0, 0)
+	return n, errno
+}
+
 func (p *poller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
+	_ = p.netpoll.file.Close()
 	_ = unix.Close(p.wakeFD)
 	_ = unix.Close(p.epollFD)
 }

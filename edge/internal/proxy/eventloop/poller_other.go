@@ -31,6 +31,7 @@ func (*poller) Watch(int) error                          { return errors.ErrUnsu
 func (*poller) Unwatch(int)                              {}
 func (*poller) IsIdle(int) bool                          { return false }
 func (*poller) rearm(int)                                {}
+func (*poller) setMostlyIdle(bool)                       {}
 func (*poller) wake()                                    {}
 func (*poller) wait(time.Duration, bool) ([]event, bool) { return nil, false }
 func (*poller) close()                                   {}
