@@ -8,6 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
+	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
@@ -57,6 +58,7 @@ func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 		log.Warn("configuration", "warning",
 			envPrefix+"SECRETS_DIR is empty: this scaler cannot authenticate to the other programs")
 	}
+	defer heap.TrimWhenQuiet()()
 	options.Log = log.With("node", options.Name)
 	if err := cfg.setOrchestrator(&options); err != nil {
 		return err

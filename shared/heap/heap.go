@@ -43,12 +43,15 @@ var currentTuner atomic.Pointer[gcTuner]
 // With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get more only
 // for the part that the collector has to scan, up to Go's default, so that a burst of byte buffers does not take twice
 // its size. GOMEMLIMIT still applies, and EnsureHeadroom does nothing if GOGC is set.
-func EnsureHeadroom() (release func()) { return startTuner(false) }
+func EnsureHeadroom() (release func()) { return startTuner(boostedPercent) }
 
 // EnsureHeadroomForBuffers is like EnsureHeadroom, for a program whose heap may consist mostly of byte buffers.
 // The collector does not scan those, so more headroom for them would cost memory and save little CPU time. The
 // headroom exceeds both 32 MiB and Go's default only up to three times the part of the heap that has pointers.
-func EnsureHeadroomForBuffers() (release func()) { return startTuner(true) }
+func EnsureHeadroomForBuffers() (release func()) { return startTuner(percentForBuffers) }
+
+// TrimWhenQuiet is like EnsureHeadroom, but leaves a busy program with Go's default headroom.
+func TrimWhenQuiet() (release func()) { return startTuner(func(uint64) int { return defaultPercent }) }
 
 // Conserve trades CPU time for memory during the next five seconds, by lowering the headroom to 8 % or 16 MiB,
 // whichever is more. Call it whenever work is refused for lack of memory. It does nothing unless EnsureHeadroom or
@@ -67,16 +70,16 @@ func Conserve() {
 	}
 }
 
-func startTuner(discountsBuffers bool) (release func()) {
+func startTuner(busyPercent func(live uint64) int) (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	tuner := &gcTuner{gcPercent: defaultPercent, discountsBuffers: discountsBuffers, allocatedAtInterval: allocatedBytes()}
+	tuner := &gcTuner{gcPercent: defaultPercent, busyPercent: busyPercent, allocatedAtInterval: allocatedBytes()}
 	tuner.adjustAndRearm()
 	currentTuner.Store(tuner)
 	ctx, cancel := context.WithCancel(context.Background())
 	var trimmer sync.WaitGroup
-	trimmer.Go(func() { tuner.trimWhenQuiet(ctx) })
+	trimmer.Go(func() { tuner.runTrimmer(ctx) })
 	return func() {
 		cancel()
 		trimmer.Wait()
@@ -86,7 +89,7 @@ func startTuner(discountsBuffers bool) (release func()) {
 
 // A gcTuner adjusts the GC percentage to the live heap after each collection.
 type gcTuner struct {
-	discountsBuffers bool // see EnsureHeadroomForBuffers
+	busyPercent func(live uint64) int // the GC percentage of a busy program with this live heap
 
 	mu            sync.Mutex
 	gcPercent     int
@@ -120,12 +123,18 @@ func (g *gcTuner) adjust() {
 		g.setPercent(int(min(max(conservePercent, conserveHeadroomBytes*defaultPercent/live), maxPercent)))
 	case g.isQuiet:
 		g.setPercent(min(quietPercent, int(minHeadroomBytes*defaultPercent/live)+1))
-	case g.discountsBuffers:
-		g.setPercent(gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes"))))
 	default:
-		maxHeadroom := max(maxBoostedHeadroomBytes, readMetric("/gc/scan/total:bytes"))
-		g.setPercent(min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/live)+1))
+		g.setPercent(g.busyPercent(live))
 	}
+}
+
+func boostedPercent(live uint64) int {
+	maxHeadroom := max(maxBoostedHeadroomBytes, readMetric("/gc/scan/total:bytes"))
+	return min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/live)+1)
+}
+
+func percentForBuffers(live uint64) int {
+	return gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes")))
 }
 
 func (g *gcTuner) release() {

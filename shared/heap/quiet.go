@@ -17,9 +17,9 @@ const (
 	quietPercent  = defaultPercent / 2
 )
 
-// trimWhenQuiet returns unused memory to the operating system whenever the program becomes quiet, until ctx is done.
+// runTrimmer returns unused memory to the operating system whenever the program becomes quiet, until ctx is done.
 // Go's own scavenger would take minutes.
-func (g *gcTuner) trimWhenQuiet(ctx context.Context) {
+func (g *gcTuner) runTrimmer(ctx context.Context) {
 	for notify.Sleep(ctx, time.Until(notify.AlignedDeadline(quietInterval))) {
 		if g.endInterval() {
 			runtime.GC() // the contents of a sync.Pool survive one collection
