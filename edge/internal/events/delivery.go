@@ -3,6 +3,7 @@ package events
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -87,6 +88,7 @@ func (d *delivery) run(ctx context.Context) {
 			d.result.Error = errClosed.Error()
 			return
 		}
+		growStack()
 		retryable := d.runAttempt(ctx)
 		<-d.callSlots
 		if !retryable || i >= len(d.retryPolicy.delays) {
@@ -96,6 +98,15 @@ func (d *delivery) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// growStack gives a new goroutine the 8 KiB of stack that an attempt needs. The cost of growing a stack rises with its
+// frames, and is an eighth of a delivery at the depth of a socket read.
+//
+//go:noinline
+func growStack() {
+	var frame [4 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // outgoingRequest returns the request to send to the replica.
