@@ -104,9 +104,9 @@ func TestUrgentChangesInterruptSteadyTraffic(t *testing.T) {
 		pause, callAge time.Duration
 		change         func(*load.Function, *load.Call)
 	}{
-		"call shortly before the idle timeout": {pause: 297 * time.Second},
-		"end of a reported call":               {callAge: time.Second, change: func(_ *load.Function, c *load.Call) { c.End() }},
-		"pending request":                      {change: func(f *load.Function, _ *load.Call) { f.BeginPending() }},
+		"call near the idle timeout": {pause: 297 * time.Second},
+		"end of a reported call":     {callAge: time.Second, change: func(_ *load.Function, c *load.Call) { c.End() }},
+		"pending request":            {change: func(f *load.Function, _ *load.Call) { f.BeginPending() }},
 		"WebSocket": {change: func(_ *load.Function, c *load.Call) {
 			c.MarkStreaming()
 			c.MarkStanding(false)
