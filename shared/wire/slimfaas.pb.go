@@ -7003,8 +7003,10 @@ type FunctionRecord struct {
 	// releases_held_calls is set while a request on a replica that takes nested calls has no response yet. It may be
 	// waiting for a call that an edge holds back, so edges let those through from time to time.
 	ReleasesHeldCalls bool `protobuf:"varint,92,opt,name=releases_held_calls,json=releasesHeldCalls,proto3" json:"releases_held_calls,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// yields_group is set while the function, or one of its dependencies, hands over its exclusive group.
+	YieldsGroup   bool `protobuf:"varint,93,opt,name=yields_group,json=yieldsGroup,proto3" json:"yields_group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
@@ -7289,6 +7291,13 @@ func (x *FunctionRecord) GetReleasesHeldCalls() bool {
 	return false
 }
 
+func (x *FunctionRecord) GetYieldsGroup() bool {
+	if x != nil {
+		return x.YieldsGroup
+	}
+	return false
+}
+
 // OperatorStop is what a new leading scaler needs to continue a restart or pause.
 type OperatorStop struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -7561,6 +7570,9 @@ type Replica struct {
 	NestedCalls NestedCalls `protobuf:"varint,21,opt,name=nested_calls,json=nestedCalls,proto3,enum=slimfaas.v1.NestedCalls" json:"nested_calls,omitempty"`
 	// awaits_restart is set if a restart has yet to replace it. See FunctionRecord.operator_stop.
 	AwaitsRestart bool `protobuf:"varint,22,opt,name=awaits_restart,json=awaitsRestart,proto3" json:"awaits_restart,omitempty"`
+	// serves is set while a draining replica takes calls like a ready one, because a restart waits for long requests. It
+	// is withdrawn before a stop in the same way as keeps_sessions. An older edge goes on holding calls back.
+	Serves bool `protobuf:"varint,23,opt,name=serves,proto3" json:"serves,omitempty"`
 	// identity, if set, decides by which addresses the replica is recognized as a caller, in any state. Local processes
 	// and the replicas of older scalers have none, and are recognized by host unless they are gone.
 	Identity      *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
@@ -7706,6 +7718,13 @@ func (x *Replica) GetNestedCalls() NestedCalls {
 func (x *Replica) GetAwaitsRestart() bool {
 	if x != nil {
 		return x.AwaitsRestart
+	}
+	return false
+}
+
+func (x *Replica) GetServes() bool {
+	if x != nil {
+		return x.Serves
 	}
 	return false
 }
@@ -9448,7 +9467,14 @@ type DrainReport struct {
 	Connections  uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
 	ClosedSilent uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
 	// How many of the open calls were admitted during the drain, because of Replica.keeps_sessions or nested_calls.
-	Admitted      uint32 `protobuf:"varint,10,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	Admitted uint32 `protobuf:"varint,10,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	// How many of the requests, and of the standing connections, were taken because of Replica.serves. They are not
+	// counted in admitted.
+	Served            uint32 `protobuf:"varint,11,opt,name=served,proto3" json:"served,omitempty"`
+	ServedConnections uint32 `protobuf:"varint,12,opt,name=served_connections,json=servedConnections,proto3" json:"served_connections,omitempty"`
+	// How many of the standing connections are streams that a restart has admitted, and whose time is up. They are
+	// counted in none of the previous three fields.
+	Expired       uint32 `protobuf:"varint,13,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9521,6 +9547,27 @@ func (x *DrainReport) GetClosedSilent() uint32 {
 func (x *DrainReport) GetAdmitted() uint32 {
 	if x != nil {
 		return x.Admitted
+	}
+	return 0
+}
+
+func (x *DrainReport) GetServed() uint32 {
+	if x != nil {
+		return x.Served
+	}
+	return 0
+}
+
+func (x *DrainReport) GetServedConnections() uint32 {
+	if x != nil {
+		return x.ServedConnections
+	}
+	return 0
+}
+
+func (x *DrainReport) GetExpired() uint32 {
+	if x != nil {
+		return x.Expired
 	}
 	return 0
 }
@@ -11413,7 +11460,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc7\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xea\n" +
 	"\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
@@ -11453,7 +11500,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +
 	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\x12(\n" +
 	"\x10longest_drain_ms\x18[ \x01(\x04R\x0elongestDrainMs\x12.\n" +
-	"\x13releases_held_calls\x18\\ \x01(\bR\x11releasesHeldCalls\"\xbe\x01\n" +
+	"\x13releases_held_calls\x18\\ \x01(\bR\x11releasesHeldCalls\x12!\n" +
+	"\fyields_group\x18] \x01(\bR\vyieldsGroup\"\xbe\x01\n" +
 	"\fOperatorStop\x12\"\n" +
 	"\n" +
 	"timeout_ms\x18\x01 \x01(\x04H\x00R\ttimeoutMs\x88\x01\x01\x12\"\n" +
@@ -11476,7 +11524,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06remedy\x18\x03 \x01(\tR\x06remedy\x12(\n" +
-	"\x10handover_unix_ms\x18\x04 \x01(\x03R\x0ehandoverUnixMs\"\x89\x05\n" +
+	"\x10handover_unix_ms\x18\x04 \x01(\x03R\x0ehandoverUnixMs\"\xa1\x05\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -11495,7 +11543,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"stopNotice\x12%\n" +
 	"\x0ekeeps_sessions\x18\x14 \x01(\bR\rkeepsSessions\x12;\n" +
 	"\fnested_calls\x18\x15 \x01(\x0e2\x18.slimfaas.v1.NestedCallsR\vnestedCalls\x12%\n" +
-	"\x0eawaits_restart\x18\x16 \x01(\bR\rawaitsRestart\x121\n" +
+	"\x0eawaits_restart\x18\x16 \x01(\bR\rawaitsRestart\x12\x16\n" +
+	"\x06serves\x18\x17 \x01(\bR\x06serves\x121\n" +
 	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\"[\n" +
 	"\bIdentity\x125\n" +
 	"\taddresses\x18\x01 \x03(\v2\x17.slimfaas.v1.OwnAddressR\taddresses\x12\x18\n" +
@@ -11639,7 +11688,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
-	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xce\x01\n" +
+	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xaf\x02\n" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
@@ -11647,7 +11696,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vconnections\x18\x04 \x01(\rR\vconnections\x12#\n" +
 	"\rclosed_silent\x18\x05 \x01(\rR\fclosedSilent\x12\x1a\n" +
 	"\badmitted\x18\n" +
-	" \x01(\rR\badmitted\"\xa5\x04\n" +
+	" \x01(\rR\badmitted\x12\x16\n" +
+	"\x06served\x18\v \x01(\rR\x06served\x12-\n" +
+	"\x12served_connections\x18\f \x01(\rR\x11servedConnections\x12\x18\n" +
+	"\aexpired\x18\r \x01(\rR\aexpired\"\xa5\x04\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
