@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/timescale"
 )
 
 // advanceDrain starts, advances or cancels a drain: the wait for open calls to end on the victims, the
@@ -53,8 +53,8 @@ func (t *leaderTerm) advanceDrain(
 		StopAllAtOnce: st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
 		Limits: t.drainLimits(reason, st.operatorTimeout), LimitsStartAt: st.limitsStartAt(reason),
 		MeanCallDuration: meanCallDuration, HasSessions: f.Spec.SessionAffinity != "",
-		HasUnansweredRequests: st.decisionInput.HasUnansweredRequests(),
-		LiveEdges:             t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
+		HasUnansweredRequests: st.decisionInput.HasUnansweredRequests(), CallTimeout: callTimeout(f),
+		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
 		t.counters.cancelledDrains.Add(1)
@@ -87,11 +87,11 @@ func (st *functionState) drainReason() drain.Reason {
 		return drain.Autoscale
 	case isManual && st.decisionInput.Paused:
 		return drain.Pause
-	case isManual && st.restart != nil:
+	case isManual && st.restart.isActive():
 		return drain.RollingRestart
 	case isManual:
 		return drain.Override
-	case st.restart != nil:
+	case st.restart.isActive():
 		return drain.Restart
 	case st.turn.Yields():
 		return drain.GroupSwitch
@@ -106,10 +106,23 @@ func (t *leaderTerm) drainLimits(reason drain.Reason, operator *operatorTimeout)
 		Idle: t.IdleDrainTimeout, IdleIsExplicit: t.IdleDrainTimeoutIsExplicit, Manual: t.ManualDrainTimeout,
 		ManualIsExplicit: t.ManualDrainTimeoutIsExplicit,
 	}
+	if !timeouts.IdleIsExplicit && !timeouts.ManualIsExplicit {
+		timeouts.Idle = timescale.Of(timeouts.Idle)
+		timeouts.Manual = timescale.Of(timeouts.Manual)
+	}
 	if operator != nil {
 		timeouts.Operator = &operator.timeout
 	}
 	return drain.LimitsFor(reason, timeouts)
+}
+
+// callTimeout returns how long the edges hold back a call to the function before it fails.
+func callTimeout(f *workload.Function) time.Duration {
+	timeout := time.Duration(f.Spec.Configuration.DefaultSync.HttpTimeout) * time.Second
+	if f.Spec.HasExplicitSyncTimeout() {
+		return timeout
+	}
+	return timescale.Of(timeout)
 }
 
 // awaitsCallbacks reports whether the drain must wait for all of the function's async calls that await their callback.
@@ -128,47 +141,34 @@ func (t *leaderTerm) replicasAwaitingCallbacks(f *decide.Function) []string {
 	return t.QueueDemand.WorkingReplicas(f.Name)
 }
 
-// nestedCalls returns the replicas that take nested calls while other calls are held back.
-func (st *functionState) nestedCalls(f *workload.Function) map[drain.Victim]wire.NestedCalls {
-	withoutDrain := st.turn.NestedCalls
-	// A pause refuses calls before its drain begins, when the edges may not have reported the latest requests yet.
-	if st.decisionInput.Paused && st.decision.BlockingPausedFunction != "" {
-		withoutDrain = wire.NestedCalls_NESTED_CALLS_FROM_ALL
+// drainOrders returns the orders of the replicas that have any.
+func (st *functionState) drainOrders(f *workload.Function) (byReplica map[drain.Victim]drain.Orders) {
+	hold := drain.Hold{
+		ByPause: st.decisionInput.Paused && st.decision.BlockingPausedFunction != "", ByGroup: st.turn.Hold.IsActive,
+		HasEarlierWork: decide.HasEarlierWork(st.decisionInput), GroupHasEarlierWork: st.turn.Hold.HasEarlierWork,
+		HasUnansweredRequests: st.decisionInput.HasUnansweredRequests(),
 	}
-	if st.drain == nil && withoutDrain == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED &&
-		!slices.ContainsFunc(f.Replicas, takesNestedForAgent) {
-		return nil
-	}
-	byReplica := map[drain.Victim]wire.NestedCalls{}
-	for i, id := range allReplicaIDs(f) {
-		switch {
-		case takesNestedForAgent(f.Replicas[i]):
-			byReplica[id] = wire.NestedCalls_NESTED_CALLS_FROM_DRAINING
-			if decide.HasEarlierWork(st.decisionInput) {
-				byReplica[id] = wire.NestedCalls_NESTED_CALLS_FROM_ALL
+	for i := range f.Replicas {
+		r := &f.Replicas[i]
+		id := drain.Victim{Name: r.Name, Instance: r.IncarnationID}
+		hold.IsReady = r.Phase == orchestrator.Ready && !slices.Contains(st.stoppingReplicas, id)
+		hold.ByAgent = r.AwaitsDisconnect && r.WasReady
+		if orders := st.drain.OrdersFor(id, hold); orders != (drain.Orders{}) {
+			if byReplica == nil {
+				byReplica = map[drain.Victim]drain.Orders{}
 			}
-		case f.Replicas[i].Phase != orchestrator.Ready || slices.Contains(st.stoppingReplicas, id):
-		case st.drain != nil && slices.Contains(st.drain.Victims, id):
-			byReplica[id] = st.drain.NestedCalls[id]
-		default:
-			byReplica[id] = withoutDrain
+			byReplica[id] = orders
 		}
 	}
 	return byReplica
 }
 
-// releasesHeldCalls reports whether the replicas that take nested calls also take others that have waited for a while.
-func (st *functionState) releasesHeldCalls() bool {
+// yieldsGroup reports whether a switch in an exclusive group, and no other stop, waits for the function's work.
+func (st *functionState) yieldsGroup() bool {
 	if st.drain != nil {
-		return st.drain.ReleasesHeldCalls
+		return st.drainReason() == drain.GroupSwitch
 	}
-	return st.turn.NestedCalls != wire.NestedCalls_NESTED_CALLS_UNSPECIFIED && st.decisionInput.HasUnansweredRequests()
-}
-
-// takesNestedForAgent reports whether the agent is draining the replica by itself, and nested calls may reach it.
-func takesNestedForAgent(r orchestrator.Replica) bool {
-	return r.AwaitsDisconnect && r.WasReady &&
-		drain.LimitsFor(drain.AgentReason(r.IsLeaving), drain.Timeouts{}).AdmitsNested
+	return st.turn.Hold.IsActive
 }
 
 // longestDrain returns how long requests may delay the function's stop. It is zero without a stop or a limit.
@@ -240,6 +240,8 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 			Version:   drain.Version{Epoch: report.GetVersion().GetEpoch(), Seq: report.GetVersion().GetSeq()},
 			OpenCalls: int(report.GetOpen()), Connections: int(report.GetConnections()), HasReported: report != nil,
 			ClosedSilent: int(report.GetClosedSilent()), Admitted: int(report.GetAdmitted()),
+			Served: int(report.GetServed()), ServedConnections: int(report.GetServedConnections()),
+			Expired: int(report.GetExpired()),
 		}
 	}
 }

@@ -107,7 +107,9 @@ func (st *functionState) applyIdleCheck(evaluator *decide.Evaluator) {
 }
 
 // awaitsIdleChecks reports whether replicas may stop only after passing their check. A restart does not ask.
-func (st *functionState) awaitsIdleChecks() bool { return st.idleChecks.isNeeded && st.restart == nil }
+func (st *functionState) awaitsIdleChecks() bool {
+	return st.idleChecks.isNeeded && !st.restart.isActive()
+}
 
 // mayBeWorking reports whether the idle check forbids stopping a replica.
 func (st *functionState) mayBeWorking(now time.Time, id drain.Victim) bool {
@@ -132,11 +134,11 @@ func (st *functionState) isBusyAfterDrain(now time.Time) bool {
 	}
 	hasOnlySilentConnections := st.decisionInput.OpenCalls.InFlight <= st.decisionInput.OpenCalls.Silent
 	return slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
-		drainedAt, isDrained := st.drain.IdleSince[c.id]
-		if !isDrained && hasOnlySilentConnections {
-			drainedAt, isDrained = st.drain.RequestsEndedAt[c.id]
+		requestsEndedAt, drainedAt := st.drain.Progress(c.id)
+		if drainedAt.IsZero() && hasOnlySilentConnections {
+			drainedAt = requestsEndedAt
 		}
-		return isDrained && !c.CheckedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
+		return !drainedAt.IsZero() && !c.CheckedAt.Before(drainedAt) && !c.MayStop(now, st.idleChecks.check)
 	})
 }
 
@@ -151,7 +153,7 @@ func (t *leaderTerm) startIdleChecks(
 	check, interval := st.idleChecks.check, decide.IdleCheckInterval(now, f.Spec)
 	for _, c := range st.idleChecks.replicas {
 		dueAt := c.endedAt.Add(interval)
-		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || (st.drain != nil && c.CheckedAt.Before(st.drain.CheckDueAt(c.id))) {
+		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || c.CheckedAt.Before(maxTime(st.drain.Progress(c.id))) {
 			dueAt = now
 		}
 		nextAt = earliestAfter(nextAt, dueAt, now)

@@ -61,7 +61,7 @@ func (st *functionState) limitsStartAt(reason drain.Reason) time.Time {
 	case st.operatorTimeout == nil:
 	case reason == drain.Pause:
 		return st.operatorTimeout.requestedAt
-	case st.restart != nil:
+	case st.restart.isActive():
 		return st.restart.lastProgressAt
 	}
 	return time.Time{}

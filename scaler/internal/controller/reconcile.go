@@ -104,7 +104,7 @@ func (t *leaderTerm) reconcile(
 			st.forcedToSleepAt = now
 		}
 		st.applyIdleCheck(evaluator)
-		st.applyRestart(now, fn, t.drainLimits(drain.RollingRestart, st.operatorTimeout).Requests.Timeout)
+		st.applyRestart(now, fn)
 		t.logIdleHold(fn, st)
 		t.reportAgentCuts(now, fn, st)
 		nextPassAt = earliestAfter(nextPassAt, st.decision.ReevaluateAt, now)

@@ -23,10 +23,8 @@ type recordInputs struct {
 	depsBlockingCalls []string
 	requestedReplicas int
 	draining          []drain.Victim
-	closures          map[drain.Victim]drain.Closure
-	keepsSessions     map[drain.Victim]bool
-	nestedCalls       map[drain.Victim]wire.NestedCalls
-	releasesHeldCalls bool
+	orders            map[drain.Victim]drain.Orders
+	yieldsGroup       bool
 	longestDrain      time.Duration
 	operatorStop      *wire.OperatorStop
 	promptWakes       int
@@ -63,11 +61,7 @@ func (t *leaderTerm) publishReplicaChanges() {
 func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
 	requestedReplicas := st.currentScale(f).DesiredReplicas
 	draining := st.stoppingReplicas
-	var closures map[drain.Victim]drain.Closure
-	var keepsSessions map[drain.Victim]bool
 	if st.drain != nil {
-		keepsSessions = st.drain.KeepsSessions
-		closures = st.drain.Closures
 		draining = append(slices.Clone(draining), st.drain.Victims...)
 		// An edge repeats its wake request until the record shows that replicas are requested. Draining
 		// replicas must not count as requested, or the edges would stop asking and a new call would not
@@ -79,11 +73,11 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	}
 	inputs := recordInputs{
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
-		requestedReplicas: requestedReplicas, draining: draining, closures: closures,
+		requestedReplicas: requestedReplicas, draining: draining, orders: st.drainOrders(f),
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
-		keepsSessions: keepsSessions, promptWakes: st.promptWakes, longestDrain: t.longestDrain(st),
-		nestedCalls: st.nestedCalls(f), operatorStop: st.operatorStop(), releasesHeldCalls: st.releasesHeldCalls(),
+		promptWakes: st.promptWakes, longestDrain: t.longestDrain(st),
+		operatorStop: st.operatorStop(), yieldsGroup: st.yieldsGroup(),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -93,10 +87,8 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
-		maps.Equal(st.lastPublished.closures, closures) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
-		maps.Equal(st.lastPublished.keepsSessions, keepsSessions) && st.lastPublished.promptWakes == inputs.promptWakes &&
-		maps.Equal(st.lastPublished.nestedCalls, inputs.nestedCalls) &&
-		st.lastPublished.releasesHeldCalls == inputs.releasesHeldCalls &&
+		maps.Equal(st.lastPublished.orders, inputs.orders) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
+		st.lastPublished.promptWakes == inputs.promptWakes && st.lastPublished.yieldsGroup == inputs.yieldsGroup &&
 		st.lastPublished.longestDrain == inputs.longestDrain &&
 		proto.Equal(st.lastPublished.operatorStop, inputs.operatorStop) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
@@ -113,25 +105,21 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	for _, r := range newRecord.GetReplicas() {
 		victim := drain.Victim{Name: r.GetName(), Instance: r.GetInstance()}
 		r.StopNotice = cmp.Or(inputs.stopNotices[victim], r.GetStopNotice())
-		r.NestedCalls = inputs.nestedCalls[victim]
+		orders := inputs.orders[victim]
+		r.NestedCalls = orders.NestedCalls
+		newRecord.ReleasesHeldCalls = newRecord.GetReleasesHeldCalls() || orders.ReleasesHeldCalls
 		if r.GetClosure() == wire.Closure_CLOSURE_ALL { // the agent is stopping it
 			continue
 		}
 		r.AwaitsRestart = st.restart.isOldReplica(victim)
-		r.KeepsSessions = keepsSessions[victim]
-		switch closures[victim] {
-		case drain.CloseSilent:
-			r.Closure = wire.Closure_CLOSURE_SILENT
-		case drain.CloseUpgraded:
-			r.Closure = wire.Closure_CLOSURE_UPGRADED
-		case drain.CloseAll:
-			r.Closure = wire.Closure_CLOSURE_ALL
-		}
+		r.Serves = orders.Serves
+		r.KeepsSessions = orders.KeepsSessions
+		r.Closure = orders.Closure
 	}
 	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.OperatorStop = inputs.operatorStop
-	newRecord.ReleasesHeldCalls = inputs.releasesHeldCalls
+	newRecord.YieldsGroup = inputs.yieldsGroup
 	newRecord.LongestDrainMs = uint64(inputs.longestDrain.Milliseconds())
 	newRecord.PausedBy = inputs.blockingPausedFunction
 	newRecord.GroupHolder = inputs.groupHolder

@@ -17,7 +17,7 @@ const restartProgressTimeout = 10 * time.Minute
 
 // restart is a rolling replacement of the replicas that a function had when an operator asked for it. A
 // quarter at a time is drained, stopped and replaced while the rest serve calls. All stop at once if there is
-// only one, or if the orchestrator chooses which replicas stop. Calls then wait as in a cold start.
+// only one, or if the orchestrator chooses which replicas stop.
 type restart struct {
 	oldReplicas          []drain.Victim
 	finalReplicas        int // replica count at the end
@@ -25,6 +25,9 @@ type restart struct {
 	oldCountAtBatchStart int // 0 before the first batch
 	allAtOnce            bool
 	lastProgressAt       time.Time // when the last drain began or ended
+	lastDrainingAt       time.Time // when a drain was last seen waiting, which does not count as a lack of progress
+	// isSuspended is true while all replicas are stopping for another reason. That stop may still be cancelled.
+	isSuspended bool
 }
 
 // Restart begins to replace all replicas of a function. refusal says why a restart is impossible. It is empty
@@ -80,27 +83,31 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	return ""
 }
 
-// applyRestart changes the decision for a function while its replicas are being replaced. drainTimeout is how long
-// a batch may take to drain, which does not count as a lack of progress.
-func (st *functionState) applyRestart(now time.Time, f *workload.Function, drainTimeout time.Duration) {
+// applyRestart changes the decision for a function while its replicas are being replaced.
+func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	r, d := st.restart, &st.decision
 	if r == nil {
 		return
 	}
-	goesToSleep := d.Replicas == 0 && (d.Kind == decide.IdleScaleDown || d.Kind == decide.ManualOverride)
-	progressTimeout := restartProgressTimeout
-	if r.replicasAfterBatch >= 0 {
-		progressTimeout += drainTimeout
+	if st.drain != nil && len(st.drain.Stoppable) == 0 {
+		r.lastDrainingAt = now
 	}
-	if goesToSleep || d.Kind == decide.Unmanaged || now.Sub(r.lastProgressAt) > progressTimeout {
+	requested := st.currentScale(f).DesiredReplicas
+	isStalled := now.Sub(maxTime(r.lastProgressAt, r.lastDrainingAt)) > restartProgressTimeout
+	goesToSleep := d.Replicas == 0 && (d.Kind == decide.IdleScaleDown || d.Kind == decide.ManualOverride)
+	isAsleep := requested == 0 && (goesToSleep || r.isSuspended)
+	if isAsleep || isStalled || d.Kind == decide.Unmanaged {
 		st.restart = nil
+		return
+	}
+	r.isSuspended = goesToSleep
+	if r.isSuspended {
 		return
 	}
 	r.finalReplicas = max(r.finalReplicas, d.Replicas)
 	if d.Kind == decide.IdleScaleDown {
 		r.finalReplicas = d.Replicas
 	}
-	requested := st.currentScale(f).DesiredReplicas
 	oldCount, newReadyCount := 0, 0
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
@@ -141,6 +148,9 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function, drain
 		d.Replicas, d.Kind = 0, decide.IdleScaleDown
 	}
 }
+
+// isActive reports whether a restart decides the replica count. r may be nil.
+func (r *restart) isActive() bool { return r != nil && !r.isSuspended }
 
 // isOldReplica reports whether the replica is one of the old ones. r may be nil.
 func (r *restart) isOldReplica(victim drain.Victim) bool {

@@ -117,3 +117,34 @@ func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 		})
 	})
 }
+
+func TestRestartOutlastsACancelledSleep(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10"})
+		fx.scaleDirectly("hello", 1)
+		_ = fx.runAsLeader(1, func() {
+			fx.sendFullReports()
+			fx.sleep(9 * time.Second)
+			old := fx.replicaInstances("hello")
+			setMuted := func(muted bool) {
+				fx.edges[0].mu.Lock()
+				defer fx.edges[0].mu.Unlock()
+				fx.edges[0].muted = muted
+			}
+			setMuted(true) // keeps the drain waiting while the idle timeout passes
+			fx.requestRestart("hello", "")
+			fx.sleep(3 * time.Second)
+			if e := fx.explain("hello"); !e.Restarting || strings.Contains(e.Reason, "restarting") {
+				t.Errorf("want a restart that waits for the sleep, got %+v", e)
+			}
+			fx.edges[1].addWaitingCalls("hello", 1)
+			fx.sleep(time.Second)
+			setMuted(false)
+			fx.sendFullReports()
+			fx.waitUntil("replica replaced", time.Minute, func() bool {
+				return fx.recordSummary("hello") == "1 READY" && !slices.Equal(fx.replicaInstances("hello"), old)
+			})
+		})
+	})
+}

@@ -1,8 +1,6 @@
 package controller
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -14,7 +12,7 @@ import (
 func (t *leaderTerm) updateWakeLoop(now time.Time, f *workload.Function, st *functionState, action drain.Action) {
 	st.wakeLoop.Observe(now, st.decision.Replicas > 0, f.HasProcess())
 	if st.drain != nil && st.decision.Replicas == 0 && st.drainReason() == drain.Sleep {
-		if action == drain.Stop || slices.Contains(slices.Collect(maps.Values(st.drain.Closures)), drain.CloseAll) {
+		if action == drain.Stop || st.drain.IsClosing() {
 			st.wakeLoop.BeginSleep(now)
 		}
 	}

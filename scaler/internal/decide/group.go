@@ -175,7 +175,7 @@ func (p *groupPass) plan(turns map[string]Turn) {
 		case p.turn.isYielding():
 			t.yieldsTo, t.handover = waiters[0].Name, p.turn.handover
 			t.Dependents = p.dependents[m.Name]
-			t.nestedCallsOfDependents = p.nestedCallsOfDependents(m)
+			t.holdOfDependents = p.holdOfDependents(m)
 			t.HoldsBackJobs = t.handover.awaitedJob != "" || t.handover.phase > awaitingIdle
 			t.ChecksIdle, t.AwaitsCallbacks = true, m.AsyncCalls.OwedCallbacks() > 0
 		default:

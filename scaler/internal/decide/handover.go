@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // handoverPhase is how far a holder has got in giving up its group.
@@ -98,17 +96,13 @@ func HasEarlierWork(f *Function) bool {
 	return f.RunningRequests()+f.OpenCalls.Standing-f.OpenCalls.Silent > f.OpenCalls.Admitted
 }
 
-// nestedCallsOfDependents returns whose calls the holder's dependents take while other calls to them wait. The rule is
-// that of a draining replica, for all dependents together.
-func (p *groupPass) nestedCallsOfDependents(holder *Member) wire.NestedCalls {
-	switch {
-	case p.turn.phase < drainingDependents || holder.RequestedReplicas == 0:
-		return wire.NestedCalls_NESTED_CALLS_UNSPECIFIED
-	case p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], HasEarlierWork):
-		return wire.NestedCalls_NESTED_CALLS_FROM_ALL
-	default:
-		return wire.NestedCalls_NESTED_CALLS_FROM_DRAINING
+// holdOfDependents returns the state of the calls to the holder's dependents.
+func (p *groupPass) holdOfDependents(holder *Member) DependentsHold {
+	if p.turn.phase < drainingDependents || holder.RequestedReplicas == 0 {
+		return DependentsHold{}
 	}
+	hasEarlierWork := p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], HasEarlierWork)
+	return DependentsHold{IsActive: true, HasEarlierWork: hasEarlierWork}
 }
 
 // findRunningJob returns a job with a run in progress that depends on the holder, directly or not, or "". A holder

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Turn is what the exclusive groups require of one function in one pass. The zero value requires nothing.
@@ -26,9 +25,9 @@ type Turn struct {
 	HoldsBackJobs bool
 	// Dependents are the functions that depend on it, if it is a yielding holder.
 	Dependents []*Function
-	// NestedCalls says whose calls the function takes while others wait, because a dependency is yielding.
-	NestedCalls             wire.NestedCalls
-	nestedCallsOfDependents wire.NestedCalls
+	// Hold applies to the function because a dependency is yielding.
+	Hold             DependentsHold
+	holdOfDependents DependentsHold
 
 	group            string   // empty if the function is not a member itself
 	yieldsTo         string   // the member for which it must stop
@@ -37,6 +36,12 @@ type Turn struct {
 	holderCannotStop bool
 	awaitedMembers   []string // dependencies that are yielding or not ready
 	reevaluateAt     time.Time
+}
+
+// DependentsHold is the state of the calls to all dependents of a yielding holder.
+type DependentsHold struct {
+	IsActive       bool // new calls wait, although the holder still runs
+	HasEarlierWork bool // the handover waits for work from before that
 }
 
 // Yields reports whether the function must stop for another member of its group.
@@ -48,7 +53,8 @@ func (t Turn) DependentsDrainSince() time.Time { return t.handover.drainStartedA
 // withDependency returns t, the Turn of a function that depends on the member m, adjusted to m's Turn.
 func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	t.Holder = cmp.Or(t.Holder, memberTurn.Holder)
-	t.NestedCalls = max(t.NestedCalls, memberTurn.nestedCallsOfDependents)
+	t.Hold.IsActive = t.Hold.IsActive || memberTurn.holdOfDependents.IsActive
+	t.Hold.HasEarlierWork = t.Hold.HasEarlierWork || memberTurn.holdOfDependents.HasEarlierWork
 	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
 	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
 		!m.isStartOverdue(now)

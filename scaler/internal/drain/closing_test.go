@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // edgesReport records that edge-0 has requests and connections on a victim, and that edge-1 has nothing.
@@ -17,13 +18,13 @@ func (s *script) edgesReport(v drain.Victim, requests, connections int) *script 
 }
 
 // expectClosure checks what the edges must close, and when the next step is due. Zero means that none is.
-func (s *script) expectClosure(v drain.Victim, want drain.Closure, nextStepIn time.Duration) *script {
+func (s *script) expectClosure(v drain.Victim, want wire.Closure, nextStepIn time.Duration) *script {
 	s.t.Helper()
 	var wantAt time.Time
 	if nextStepIn > 0 {
 		wantAt = s.now.Add(nextStepIn)
 	}
-	if got := s.drain.Closures[v]; got != want || !s.drain.NextStepAt.Equal(wantAt) {
+	if got := s.orders(v).Closure; got != want || !s.drain.NextStepAt.Equal(wantAt) {
 		s.t.Fatalf("closure %d and next step at %v, want %d and %v", got, s.drain.NextStepAt, want, wantAt)
 	}
 	return s

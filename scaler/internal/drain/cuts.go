@@ -2,7 +2,6 @@ package drain
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
@@ -18,6 +17,7 @@ const (
 	CutConnections                // standing connections are closed at their limit
 	CutUpgraded                   // upgraded connections are closed at their own limit
 	CutSilent                     // WebSockets or event streams were closed because they were silent
+	CutExpired                    // streams that a restart has admitted are closed at their own limit
 )
 
 // Cut is work on a victim that a drain does not wait for.
@@ -40,6 +40,9 @@ func (c Cut) Describe(reason Reason) string {
 			c.Limit.describeCut())
 	case CutUpgraded:
 		return fmt.Sprintf("closed the upgraded connections to %s for %s %s", name, reason, c.Limit.describeCut())
+	case CutExpired:
+		return fmt.Sprintf("closed %s to %s that began during %s, after at least %s; raise %s, of which such streams "+
+			"get half", countOf(c.Count, "stream"), name, reason, typed.FormatDuration(c.Limit.Timeout), c.Limit.Setting)
 	case CutSilent:
 		return fmt.Sprintf("closed %s to %s for %s; %s allows a longer silence within the drain's timeout for "+
 			"standing connections, but a streamed response to a POST that is silent for that long can then be cut too",
@@ -96,19 +99,23 @@ func (l Limit) describeClosing() string {
 // recordStop adds to d.Cuts what the stop of the Stoppable victims ends. A repeated stop adds nothing.
 func (d *Drain) recordStop(in Input) {
 	for _, victim := range d.Stoppable {
-		if slices.Contains(d.stopped, victim) || !findReplica(in.Replicas, victim).Routable {
+		v := d.states[victim]
+		if v.isStopped || !v.Routable {
 			continue
 		}
-		d.stopped = append(d.stopped, victim)
+		v.isStopped = true
 		work := totalWork(victim, in)
-		if work.ClosedSilent > 0 {
-			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutSilent, Count: work.ClosedSilent})
-		}
-		if work.requests() > 0 {
-			d.Cuts = append(d.Cuts, Cut{victim, CutRequests, work.requests(), in.Limits.Requests})
-		}
-		if in.awaitsCallbacks(victim) {
+		d.addCut(Cut{Victim: victim, Kind: CutSilent, Count: work.ClosedSilent})
+		d.addCut(Cut{victim, CutRequests, work.requests(), in.Limits.Requests})
+		if v.AwaitsCallbacks {
 			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutCallbacks, Limit: in.Limits.Requests})
 		}
+	}
+}
+
+// addCut adds a cut to d.Cuts, unless its count is zero.
+func (d *Drain) addCut(cut Cut) {
+	if cut.Count > 0 {
+		d.Cuts = append(d.Cuts, cut)
 	}
 }

@@ -5,12 +5,11 @@ package drain
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Version is the version of a record in the function table.
@@ -39,7 +38,7 @@ type Replica struct {
 	AwaitsCallbacks bool
 	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
 	IsBeingReplaced bool
-	// MayBeWorking is true if it has not passed its idle check, so that it is chosen last.
+	// MayBeWorking is true if it has not passed its idle check, so that others are preferred.
 	MayBeWorking bool
 	// IdlePassedAt is when the idle check that it last passed began. It is zero if its latest check did not pass.
 	IdlePassedAt time.Time
@@ -53,46 +52,47 @@ type Drain struct {
 	// PublishedVersion is the version of the record that marks all victims as draining, or zero until there is one.
 	PublishedVersion Version
 	StartedAt        time.Time
-	// ChosenAt is when each victim was chosen.
-	ChosenAt map[Victim]time.Time
+	states           map[Victim]*victimState // of each of the Victims
 	// Spared lists earlier victims that were kept because their calls lasted too long. Other replicas are
 	// chosen first.
 	Spared []Victim
-	// RequestsEndedAt is when each victim was first seen without requests from before the drain.
-	RequestsEndedAt map[Victim]time.Time
-	// IdleSince is when each victim was first seen without open calls that the drain waits for.
-	IdleSince map[Victim]time.Time
 	// Stoppable lists the victims that may be stopped now, and RemainingReplicas is the replica count
 	// afterwards. Both are valid when Step returns Stop.
 	Stoppable         []Victim
 	RemainingReplicas int
-	// Closures has the victims whose connections the edges must close. It is published with them.
-	Closures     map[Victim]Closure
-	closingSince time.Time // when a victim last got CloseAll
-	// KeepsSessions has the victims that still take the requests of their sessions. It is published with them.
-	KeepsSessions map[Victim]bool
-	// NestedCalls has the victims that still take nested calls. It is published with them.
-	NestedCalls   map[Victim]wire.NestedCalls
-	nestedEndedAt map[Victim]time.Time
-	// ReleasesHeldCalls is true if those victims also take the other calls that have waited for a while.
-	ReleasesHeldCalls bool
-	// lastAdmissionAt is until when each victim took requests of its sessions, or calls of all functions.
-	lastAdmissionAt map[Victim]time.Time
+	isServing         bool      // see updateServing
+	lastHoldAt        time.Time // when isServing ended, or zero
 	// Cuts lists the work that this step has decided to end.
-	Cuts    []Cut
-	stopped []Victim // victims whose stop has been asked for
+	Cuts []Cut
 	// NextStepAt is when the passing of time alone may change the result of Step, or zero.
 	NextStepAt time.Time
 }
 
+// victimState is what a drain remembers about one victim. A time is zero until its event has happened.
+type victimState struct {
+	Replica // as of the latest step
+	Orders
+	chosenAt        time.Time
+	requestsEndedAt time.Time // it was first seen without requests from before the drain
+	idleSince       time.Time // it was first seen without open calls that the drain waits for
+	lastAdmissionAt time.Time // it last took requests of its sessions, or calls of all functions
+	withdrawnAt     time.Time // it stopped serving, or taking nested calls
+	closingSince    time.Time // it got CloseAll
+	isNew           bool      // it was chosen in the latest step, so its work is not known yet
+	isStopped       bool      // its stop has been asked for
+}
+
 // Report is one edge's report on one victim.
 type Report struct {
-	Version      Version // of the record that the edge has applied
-	OpenCalls    int
-	Connections  int  // standing connections among OpenCalls
-	Admitted     int  // requests among OpenCalls that were admitted during the drain
-	ClosedSilent int  // connections that the edge has closed for CloseSilent
-	HasReported  bool // false if the edge has not reported
+	Version           Version // of the record that the edge has applied
+	OpenCalls         int
+	Connections       int  // standing connections among OpenCalls
+	Admitted          int  // requests among OpenCalls that were admitted during the drain
+	Served            int  // requests among OpenCalls that were taken for Orders.Serves; not among Admitted
+	ServedConnections int  // likewise, among Connections
+	Expired           int  // streams among Connections that a restart has admitted, and whose time is up
+	ClosedSilent      int  // connections that the edge has closed for CloseSilent
+	HasReported       bool // false if the edge has not reported
 }
 
 // Input holds the inputs of one step.
@@ -123,6 +123,8 @@ type Input struct {
 	// victim was chosen.
 	Limits        Limits
 	LimitsStartAt time.Time
+	// CallTimeout is the function's HttpTimeout, after which a call that is held back fails.
+	CallTimeout time.Duration
 	// MeanCallDuration is the mean duration of a call, or 0 if unknown.
 	MeanCallDuration time.Duration
 	LiveEdges        []string // names of the live edges
@@ -152,51 +154,23 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d == nil && in.ScaleDownBlocker != "" {
 		return nil, Wait, in.ScaleDownBlocker
 	}
-	next := &Drain{
-		StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{},
-		Closures: map[Victim]Closure{}, RequestsEndedAt: map[Victim]time.Time{},
-		KeepsSessions: map[Victim]bool{}, lastAdmissionAt: map[Victim]time.Time{},
-		NestedCalls: map[Victim]wire.NestedCalls{}, nestedEndedAt: map[Victim]time.Time{},
-	}
-	var earlierVictims []Victim // earlier victims that still exist
-	if d != nil {
-		next.StartedAt = d.StartedAt
-		next.stopped = slices.Clone(d.stopped)
-		earlierVictims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
-			return findReplica(in.Replicas, v) == nil
-		})
-		next.Spared = d.updateSpared(earlierVictims, in)
-	}
-	replicas := slices.Clone(in.Replicas)
-	for i := range replicas {
-		replicas[i].wasSpared = slices.Contains(next.Spared, replicas[i].Victim)
-	}
-	next.Victims = ChooseVictims(replicas, earlierVictims, in.TargetReplicas, in.StopsByOrdinal,
-		in.Now.Sub(next.StartedAt) >= reselectDelay)
-	for _, victim := range next.Victims {
-		next.ChosenAt[victim] = in.Now
-		if slices.Contains(earlierVictims, victim) {
-			next.ChosenAt[victim] = d.ChosenAt[victim]
-		}
-	}
-	if d != nil && slices.Equal(next.Victims, earlierVictims) {
-		next.PublishedVersion = d.PublishedVersion
-	}
-	next.updateSessions(cmp.Or(d, &Drain{}), in)
-	next.updateNested(cmp.Or(d, &Drain{}), in)
-	next.closeEarly(cmp.Or(d, &Drain{}), in)
-	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
-		return findReplica(in.Replicas, v).Routable
-	}) {
-		for _, victim := range next.Victims { // asks for a step at the limit, in case no edge reports
-			_ = next.blockingWork(victim, in)
+	next := cmp.Or(d, &Drain{StartedAt: in.Now}).withVictims(in)
+	next.updateAdmission(in)
+	next.closeEarly(in)
+	if !next.isPublished() && next.anyVictim(func(v *victimState) bool { return v.Routable }) {
+		for _, v := range next.states {
+			v.idleSince = time.Time{}
+			_ = next.blockingWork(v, in) // asks for a step at the limit, in case no edge reports
 		}
 		return next, Publish, "the function table to be published"
 	}
-	waitingFor, edgeListIsFresh := next.findStoppable(d, in)
+	waitingFor, edgeListIsFresh := next.findStoppable(in)
+	hasIdleVictim := next.anyVictim(func(v *victimState) bool { return !v.idleSince.IsZero() })
 	switch {
-	case waitingFor != "" && (in.StopAllAtOnce || len(next.IdleSince) == 0):
+	case waitingFor != "" && (in.StopAllAtOnce || !hasIdleVictim):
 		return next, Wait, waitingFor
+	case next.isServing: // a report has changed during this step
+		return next, Wait, "the last requests"
 	case in.ScaleDownBlocker != "":
 		return next, Wait, in.ScaleDownBlocker
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
@@ -214,13 +188,47 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	return next, Wait, waitingFor
 }
 
+// withVictims returns a copy of d for the next step, with the victims that the input calls for.
+func (d *Drain) withVictims(in Input) *Drain {
+	earlierVictims := slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
+		return findReplica(in.Replicas, v) == nil
+	})
+	next := &Drain{
+		StartedAt: d.StartedAt, Spared: d.updateSpared(earlierVictims, in), states: map[Victim]*victimState{},
+		isServing: d.isServing, lastHoldAt: d.lastHoldAt,
+	}
+	replicas := slices.Clone(in.Replicas)
+	for i := range replicas {
+		replicas[i].wasSpared = slices.Contains(next.Spared, replicas[i].Victim)
+	}
+	next.Victims = ChooseVictims(replicas, earlierVictims, in.TargetReplicas, in.StopsByOrdinal,
+		in.Now.Sub(d.StartedAt) >= reselectDelay)
+	for _, victim := range next.Victims {
+		v := *cmp.Or(d.states[victim], &victimState{chosenAt: in.Now})
+		v.Replica = *findReplica(in.Replicas, victim)
+		v.AwaitsCallbacks = v.AwaitsCallbacks || in.AwaitsCallbacks
+		v.isNew = d.states[victim] == nil
+		next.states[victim] = &v
+	}
+	if slices.Equal(next.Victims, earlierVictims) {
+		next.PublishedVersion = d.PublishedVersion
+	}
+	return next
+}
+
+func (d *Drain) isPublished() bool { return d.PublishedVersion != Version{} }
+
+func (d *Drain) anyVictim(matches func(*victimState) bool) bool {
+	return slices.ContainsFunc(d.Victims, func(victim Victim) bool { return matches(d.states[victim]) })
+}
+
 // updateSpared returns d.Spared plus the chosen victims that have been busy for much longer than a typical
 // call, since another replica is likely to drain sooner. Each replica is spared only once, so a drain still
 // ends if all of them have long calls.
 func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 	spared := slices.Clone(d.Spared)
 	for _, victim := range earlierVictims {
-		elapsed := in.Now.Sub(d.ChosenAt[victim])
+		elapsed := in.Now.Sub(d.states[victim].chosenAt)
 		if in.MeanCallDuration > 0 && elapsed >= max(reselectDelay, 3*in.MeanCallDuration) &&
 			findReplica(in.Replicas, victim).OpenCalls > 0 &&
 			!slices.Contains(spared, victim) {
@@ -230,32 +238,28 @@ func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 	return spared
 }
 
-// findStoppable sets d.Stoppable, d.IdleSince and d.RemainingReplicas, given the drain's previous state.
+// findStoppable sets d.Stoppable, d.RemainingReplicas and since when each victim is idle.
 // waitingFor describes what the first busy victim is waiting for. edgeListIsFresh is false if the live edges
 // must be reread before some victim may stop.
-func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edgeListIsFresh bool) {
+func (d *Drain) findStoppable(in Input) (waitingFor string, edgeListIsFresh bool) {
 	edgeListIsFresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.StartedAt)
 	sorted := slices.Clone(d.Victims)
 	if in.StopsByOrdinal {
 		slices.SortFunc(sorted, ByOrdinalDescending)
 	}
 	for _, victim := range sorted {
-		if findReplica(in.Replicas, victim).Routable {
-			if blocker := d.blockingWork(victim, in); blocker != "" {
-				waitingFor = cmp.Or(waitingFor, blocker)
-				continue
-			}
+		v := d.states[victim]
+		if blocker := d.blockingWork(v, in); v.Routable && blocker != "" {
+			v.idleSince = time.Time{}
+			waitingFor = cmp.Or(waitingFor, blocker)
+			continue
 		}
-		idleSince := in.Now
-		if previous != nil && !previous.IdleSince[victim].IsZero() {
-			idleSince = previous.IdleSince[victim]
-		}
-		d.IdleSince[victim] = idleSince
+		v.idleSince = cmp.Or(v.idleSince, in.Now)
 		switch {
-		case in.NeedsIdleCheck && findReplica(in.Replicas, victim).IdlePassedAt.Before(idleSince):
+		case in.NeedsIdleCheck && v.IdlePassedAt.Before(v.idleSince):
 			waitingFor = cmp.Or(waitingFor, victim.Name+" to pass its idle check")
 		case waitingFor != "" && in.StopsByOrdinal: // the orchestrator would stop the busy replica first
-		case in.EdgesReadAt.Before(idleSince):
+		case in.EdgesReadAt.Before(v.idleSince):
 			edgeListIsFresh = false
 		default:
 			d.Stoppable = append(d.Stoppable, victim)
@@ -268,12 +272,13 @@ func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edg
 	return waitingFor, edgeListIsFresh
 }
 
-// CheckDueAt returns the time before which an idle check of the victim says nothing, because its work has changed.
-func (d *Drain) CheckDueAt(victim Victim) time.Time {
-	if d.IdleSince[victim].After(d.RequestsEndedAt[victim]) {
-		return d.IdleSince[victim]
+// Progress returns since when a victim has had no requests from before the drain, and no calls that the drain waits
+// for. Each is zero if it still has some, or is no victim. d may be nil.
+func (d *Drain) Progress(victim Victim) (requestsEndedAt, idleSince time.Time) {
+	if d == nil || d.states[victim] == nil {
+		return time.Time{}, time.Time{}
 	}
-	return d.RequestsEndedAt[victim]
+	return d.states[victim].requestsEndedAt, d.states[victim].idleSince
 }
 
 // WithoutStoppable returns the drain without its Stoppable victims, or nil if none is left.
@@ -282,6 +287,8 @@ func (d *Drain) WithoutStoppable() *Drain {
 	remainder.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
 		return slices.Contains(d.Stoppable, v)
 	})
+	remainder.states = maps.Clone(d.states)
+	maps.DeleteFunc(remainder.states, func(v Victim, _ *victimState) bool { return slices.Contains(d.Stoppable, v) })
 	remainder.Stoppable = nil
 	if len(remainder.Victims) == 0 {
 		return nil
@@ -301,10 +308,9 @@ func findReplica(replicas []Replica, v Victim) *Replica {
 const reselectDelay = 5 * time.Second
 
 // ChooseVictims picks replicas to stop so that targetReplicas remain. It prefers replicas that a restart is
-// replacing, then earlier victims, then idle replicas, then those with the fewest calls, then the highest
-// ordinal. If mayReselect is set, idle replicas come before busy earlier victims, and spared replicas come
-// last. Replicas that have not passed their idle check come after all others. If byOrdinalOnly is set,
-// only the ordinal matters.
+// replacing, then unready ones, then those that have passed their idle check, then earlier victims, then idle
+// replicas, then those with the fewest calls, then the highest ordinal. If mayReselect is set, idle replicas come
+// before busy earlier victims, and spared replicas come last. If byOrdinalOnly is set, only the ordinal matters.
 func ChooseVictims(
 	replicas []Replica, earlierVictims []Victim, targetReplicas int, byOrdinalOnly, mayReselect bool,
 ) []Victim {
@@ -320,6 +326,7 @@ func ChooseVictims(
 		chosenA, chosenB := slices.Contains(earlierVictims, a.Victim), slices.Contains(earlierVictims, b.Victim)
 		return cmp.Or(
 			trueFirst(a.IsBeingReplaced, b.IsBeingReplaced),
+			trueFirst(!a.IsReady, !b.IsReady),
 			trueFirst(!a.MayBeWorking, !b.MayBeWorking),
 			trueFirst(chosenA && (!mayReselect || a.OpenCalls == 0), chosenB && (!mayReselect || b.OpenCalls == 0)),
 			trueFirst(!a.Routable, !b.Routable),

@@ -25,7 +25,7 @@ func newScript(t *testing.T, replicaCount int) *script {
 	t.Helper()
 	s := &script{t: t, now: time.Unix(1000, 0), reports: map[string]drain.Report{}}
 	s.in = drain.Input{
-		RequestedReplicas: replicaCount, LiveEdges: []string{"edge-0", "edge-1"},
+		RequestedReplicas: replicaCount, LiveEdges: []string{"edge-0", "edge-1"}, CallTimeout: 2 * time.Minute,
 		Limits: drain.LimitsFor(drain.Sleep, drain.Timeouts{Idle: 30 * time.Second, IdleIsExplicit: true}),
 	}
 	for i := range replicaCount {
@@ -41,6 +41,10 @@ func victim(i int) drain.Victim {
 }
 
 func (s *script) advanceClock(d time.Duration) *script { s.now = s.now.Add(d); return s }
+
+func (s *script) orders(v drain.Victim) drain.Orders {
+	return s.drain.OrdersFor(v, drain.Hold{IsReady: true})
+}
 
 func (s *script) setTarget(n int) *script { s.in.TargetReplicas = n; return s }
 

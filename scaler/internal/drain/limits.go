@@ -50,6 +50,7 @@ const (
 	settingForce   = "--force"
 	settingWatch   = "watch: false"
 	settingPause   = "slimfaas pause"
+	settingCall    = "DefaultSync.HttpTimeout"
 )
 
 // Limit is how long a drain waits for one kind of work. The zero value is no limit.
@@ -91,6 +92,8 @@ type Limits struct {
 	ClosesSilent bool
 	// AdmitsNested is true if victims take nested calls, because no replica remains and a call does not cancel the drain.
 	AdmitsNested bool
+	// Serves is true if victims take all calls again while the drain waits for long requests.
+	Serves bool
 }
 
 // LimitsFor returns the limits of a drain. It is the only place that decides how long work may delay a stop.
@@ -100,6 +103,7 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 	isCommand := reason == Restart || reason == RollingRestart || reason == Pause
 	limits := Limits{Requests: manual, Connections: manual, ClosesSilent: isCommand || reason == GroupSwitch}
 	limits.AdmitsNested = reason == Restart || reason == Pause || reason == GroupSwitch
+	limits.Serves = reason == Restart
 	switch {
 	case reason == Watch: // the supervisor times this drain itself, so that it works without a scaler
 		return agentLimits(wire.WatchDrainTimeout, settingWatch)

@@ -24,7 +24,7 @@ func nestedScript(t *testing.T, reason drain.Reason, timeouts drain.Timeouts) *s
 
 func (s *script) expectNested(want wire.NestedCalls) *script {
 	s.t.Helper()
-	if got := s.drain.NestedCalls[victim(0)]; got != want {
+	if got := s.orders(victim(0)).NestedCalls; got != want {
 		s.t.Fatalf("the victim takes %v, want %v", got, want)
 	}
 	return s
@@ -33,9 +33,11 @@ func (s *script) expectNested(want wire.NestedCalls) *script {
 func TestNestedCallsEndWithTheRequests(t *testing.T) {
 	t.Parallel()
 	v := victim(0)
-	for _, reason := range []drain.Reason{drain.Restart, drain.Pause, drain.GroupSwitch} {
+	for reason, elapsed := range map[drain.Reason]time.Duration{
+		drain.Restart: 2 * time.Second, drain.Pause: time.Minute, drain.GroupSwitch: time.Minute,
+	} {
 		nestedScript(t, reason, drain.Timeouts{Idle: time.Second, Manual: time.Hour}).expectNested(fromAll).
-			edgesReport(v, 1, 0).edgeAdmits(v, 1).advanceClock(time.Minute).step(drain.Wait, "1 open", v).expectNested(fromAll).
+			edgesReport(v, 1, 0).edgeAdmits(v, 1).advanceClock(elapsed).step(drain.Wait, "1 open", v).expectNested(fromAll).
 			edgesReport(v, 0, 0).edgeAdmits(v, 1).step(drain.Wait, "1 open", v).expectNested(fromDraining).
 			edgeAdmits(v, 0).rereadEdgeList().step(drain.Publish, "", v).expectNested(fromNobody).
 			// An edge may have admitted a call after its last report, so those zeros do not count.
@@ -70,7 +72,7 @@ func TestHeldCallsAreReleasedOnlyIfThatMayHelp(t *testing.T) {
 		s := nestedScript(t, drain.Pause, drain.Timeouts{Manual: time.Minute, ManualIsExplicit: c.isExplicit})
 		s.in.HasUnansweredRequests = c.isUnanswered
 		s.edgesReport(v, 1, 0).advanceClock(c.elapsed).step(drain.Wait, "1 open", v)
-		if s.drain.ReleasesHeldCalls != c.want {
+		if s.orders(v).ReleasesHeldCalls != c.want {
 			t.Errorf("%+v: got %t", c, !c.want)
 		}
 	}

@@ -26,7 +26,7 @@ func (s *script) edgeAdmits(v drain.Victim, requests int) *script {
 
 func (s *script) expectSessions(v drain.Victim, want bool) *script {
 	s.t.Helper()
-	if got := s.drain.KeepsSessions[v]; got != want {
+	if got := s.orders(v).KeepsSessions; got != want {
 		s.t.Fatalf("the victim keeps its sessions: %v, want %v", got, want)
 	}
 	return s

@@ -12,16 +12,14 @@ import (
 // requests returns how many of the open calls are requests or async attempts.
 func (r Report) requests() int { return max(r.OpenCalls-r.Connections, 0) }
 
-func (in Input) awaitsCallbacks(victim Victim) bool {
-	return in.AwaitsCallbacks || findReplica(in.Replicas, victim).AwaitsCallbacks
-}
-
 // totalWork adds up the counts that the live edges report for a victim.
 func totalWork(victim Victim, in Input) (total Report) {
 	for _, edge := range in.LiveEdges {
 		report := in.EdgeReport(edge, victim)
 		total.OpenCalls += report.OpenCalls
 		total.Connections += report.Connections
+		total.Served += report.Served
+		total.Expired += report.Expired
 		total.ClosedSilent += report.ClosedSilent
 	}
 	return total
@@ -29,13 +27,42 @@ func totalWork(victim Victim, in Input) (total Report) {
 
 // isAcknowledged reports whether the edge that sent the report has stopped routing to the victims.
 func (d *Drain) isAcknowledged(report Report) bool {
-	return report.HasReported && !report.Version.Before(d.PublishedVersion)
+	return d.isPublished() && report.HasReported && !report.Version.Before(d.PublishedVersion)
 }
 
 // isOverdue reports whether a limit has passed for a victim. If not, it asks for another step at that time.
-func (d *Drain) isOverdue(victim Victim, limit Limit, in Input) bool {
-	startedAt := cmp.Or(in.LimitsStartAt, d.ChosenAt[victim])
+func (d *Drain) isOverdue(v *victimState, limit Limit, in Input) bool {
+	startedAt := cmp.Or(in.LimitsStartAt, v.chosenAt)
 	return limit.IsSet() && d.hasPassed(startedAt.Add(limit.Timeout), in.Now)
+}
+
+// isOverdueIfServed is isOverdue for the calls that a restart has served. Their time starts with its last hold, unless
+// the user has set a limit for the whole drain.
+func (d *Drain) isOverdueIfServed(v *victimState, limit Limit, in Input) bool {
+	isFixed := in.Limits.Requests.IsSet() && in.Limits.Admitted == 0
+	return d.isOverdue(v, limit, in) && (isFixed || d.hasPassed(d.lastHoldAt.Add(limit.Timeout), in.Now))
+}
+
+// hasAwaitedRequests reports whether an edge has requests within their limit, other than those that were admitted for
+// a session or as nested calls.
+func (d *Drain) hasAwaitedRequests(v *victimState, report Report, in Input) bool {
+	return (report.requests() > report.Admitted && !d.isOverdue(v, in.Limits.Requests, in)) ||
+		(report.Served > 0 && !d.isOverdueIfServed(v, in.Limits.Requests, in))
+}
+
+// hasAwaitedAdmitted is hasAwaitedRequests for the admitted ones.
+func (d *Drain) hasAwaitedAdmitted(v *victimState, report Report, in Input) bool {
+	if min(report.Admitted, report.requests()) == 0 {
+		return false
+	}
+	return !d.isOverdue(v, in.Limits.Requests, in) ||
+		!d.hasPassed(cmp.Or(v.lastAdmissionAt, in.Now).Add(in.Limits.Admitted), in.Now)
+}
+
+// hasAwaitedConnections reports whether an edge has standing connections within their limit.
+func (d *Drain) hasAwaitedConnections(v *victimState, report Report, in Input) bool {
+	return (report.Connections > report.Expired && !d.isOverdue(v, in.Limits.Connections, in)) ||
+		(report.ServedConnections > 0 && !d.isOverdueIfServed(v, in.Limits.Connections, in))
 }
 
 // hasPassed reports whether a deadline has passed. If not, it asks for another step at that time.
@@ -51,29 +78,31 @@ func (d *Drain) hasPassed(deadline, now time.Time) bool {
 
 // blockingWork describes the first thing that keeps a victim from stopping and is within its limit: callbacks, an
 // edge that has not acknowledged the drain, or the calls at an edge. It returns "" if there is none.
-func (d *Drain) blockingWork(victim Victim, in Input) string {
-	awaitsRequests := !d.isOverdue(victim, in.Limits.Requests, in)
-	awaitsConnections := !d.isOverdue(victim, in.Limits.Connections, in)
+func (d *Drain) blockingWork(v *victimState, in Input) string {
 	// Even a forced stop needs the edges' reports, in order to close connections first and to say what it cuts.
-	awaitsEdges := awaitsConnections || !d.hasPassed(d.nestedEndedAt[victim].Add(closeTimeout), in.Now) ||
-		(!in.LimitsStartAt.IsZero() && !d.hasPassed(d.ChosenAt[victim].Add(closeTimeout), in.Now))
-	if in.awaitsCallbacks(victim) && awaitsRequests {
+	awaitsEdges := !d.isOverdueIfServed(v, in.Limits.Connections, in) ||
+		!d.hasPassed(v.withdrawnAt.Add(closeTimeout), in.Now) ||
+		(!in.LimitsStartAt.IsZero() && !d.hasPassed(v.chosenAt.Add(closeTimeout), in.Now))
+	if !d.isOverdue(v, in.Limits.Requests, in) && v.AwaitsCallbacks {
 		return "the callbacks of async calls" + in.Limits.Requests.describeWait()
 	}
 	for _, edge := range in.LiveEdges {
-		switch report := in.EdgeReport(edge, victim); {
+		report := in.EdgeReport(edge, v.Victim)
+		if d.isServing { // it does not wait for these yet, and their count changes all the time
+			report.OpenCalls -= report.Served
+			report.Served = 0
+		}
+		switch {
 		case awaitsEdges && !d.isAcknowledged(report):
-			return fmt.Sprintf("%s to stop routing to %s", edge, victim.Name)
-		case awaitsRequests && report.requests() > 0:
-			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()
-		case awaitsConnections && report.Connections > 0:
-			return describeOpenCalls(report, victim, edge) + in.Limits.Connections.describeWait()
-		case min(report.Admitted, report.requests()) > 0 && d.awaitsAdmitted(victim, in):
-			return describeOpenCalls(report, victim, edge) + in.Limits.Requests.describeWait()
+			return fmt.Sprintf("%s to stop routing to %s", edge, v.Name)
+		case d.hasAwaitedRequests(v, report, in) || d.hasAwaitedAdmitted(v, report, in):
+			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Requests.describeWait()
+		case d.hasAwaitedConnections(v, report, in):
+			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Connections.describeWait()
 		}
 	}
-	if d.KeepsSessions[victim] || d.takesNested(victim) { // a report has changed during this step
-		return "the last requests on " + victim.Name
+	if v.KeepsSessions || v.takesNested() { // a report has changed during this step
+		return "the last requests on " + v.Name
 	}
 	return ""
 }

@@ -1,0 +1,91 @@
+package drain
+
+import (
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// firstHold is how long a restart holds calls back in the hope that the requests in progress are short.
+	firstHold = 3 * time.Second
+	// lastAdmissionMargin is how long before the drain's limit a victim stops taking requests, so that the edges learn
+	// of that, and short requests end, before it is stopped. A short limit gives up a quarter instead.
+	lastAdmissionMargin = 5 * time.Second
+)
+
+// Orders tell the edges which calls a replica still takes, and which of its connections to close. The scaler decides
+// that, because work may be open on one edge while a call that belongs to it reaches another.
+type Orders struct {
+	Serves        bool // it takes calls like a ready replica
+	KeepsSessions bool // it takes the requests of its sessions
+	NestedCalls   wire.NestedCalls
+	// ReleasesHeldCalls is true if, besides nested calls, it takes the calls that have waited for a while.
+	ReleasesHeldCalls bool
+	Closure           wire.Closure
+}
+
+// updateAdmission decides which calls each victim takes. When one stops taking some, the drain is published again, so
+// that only later reports can show it idle.
+func (d *Drain) updateAdmission(in Input) {
+	d.updateServing(in)
+	mustPublish := false
+	for _, v := range d.states {
+		before := v.Orders
+		v.KeepsSessions = (v.isNew || before.KeepsSessions) && d.mayKeepSessions(v, in)
+		v.NestedCalls = d.nestedCallsFor(v, in)
+		v.ReleasesHeldCalls = v.takesNested() && d.mayReleaseHeldCalls(v, in)
+		v.Serves = d.isServing && v.IsReady
+		if before.KeepsSessions || before.NestedCalls == fromAll || before.ReleasesHeldCalls {
+			v.lastAdmissionAt = in.Now
+		}
+		if (before.Serves && !v.Serves) || (before.takesNested() && !v.takesNested() && !d.isServing) {
+			v.withdrawnAt = in.Now
+			mustPublish = true
+		}
+		mustPublish = mustPublish || (before.KeepsSessions && !v.KeepsSessions)
+	}
+	if mustPublish {
+		d.PublishedVersion = Version{}
+	}
+}
+
+// updateServing moves a restart of all replicas through its phases. If requests outlast the first hold, the victims
+// serve everybody until those requests have ended or reached their limit. Then the last hold begins.
+func (d *Drain) updateServing(in Input) {
+	limit := in.Limits.Requests
+	if in.Limits.Admitted == 0 {
+		limit = limit.lessMargin()
+	}
+	mayServe := in.Limits.Serves && d.lastHoldAt.IsZero() && !d.IsClosing() && d.anyVictim(func(v *victimState) bool {
+		work := totalWork(v.Victim, in)
+		if !d.isServing {
+			work.Served = 0 // those of a previous leader's drain
+		}
+		return (v.AwaitsCallbacks || work.requests() > work.Served) && !v.isStopped && !d.isOverdue(v, limit, in)
+	})
+	if d.isServing && !mayServe {
+		d.lastHoldAt = in.Now
+		d.PublishedVersion = Version{}
+	}
+	d.isServing = mayServe && (d.isServing || d.hasPassed(d.StartedAt.Add(min(firstHold, in.CallTimeout/2)), in.Now))
+}
+
+// mayKeepSessions reports whether the drain still waits for work on the victim that was not admitted for a session.
+// If no replica remains, new calls must wait for the stop, or cancel it.
+func (d *Drain) mayKeepSessions(v *victimState, in Input) bool {
+	limit := in.Limits.Connections.lessMargin() // never longer than that of requests
+	if !in.HasSessions || in.TargetReplicas == 0 || !v.Routable || d.isOverdue(v, limit, in) {
+		return false
+	}
+	return !d.isPublished() || v.AwaitsCallbacks || slices.ContainsFunc(in.LiveEdges, func(edge string) bool {
+		report := in.EdgeReport(edge, v.Victim)
+		return !d.isAcknowledged(report) || report.OpenCalls > report.Admitted
+	})
+}
+
+func (l Limit) lessMargin() Limit {
+	l.Timeout -= min(lastAdmissionMargin, l.Timeout/4)
+	return l
+}
