@@ -324,6 +324,16 @@ func (c *Call) MarkStanding(isSilent bool) {
 	c.function.reportActive() // a drain would close the connection instead of waiting for it
 }
 
+// MarkRequest undoes MarkStanding.
+func (c *Call) MarkRequest() {
+	if c.function == nil || c.kind != Sync {
+		return
+	}
+	c.countStanding(-1)
+	c.isStanding = false
+	c.isSilent = false
+}
+
 // countStanding adds delta to those counts of standing connections that include the call.
 func (c *Call) countStanding(delta int64) {
 	if c.isStanding {

@@ -58,7 +58,9 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 		writeTrailersOnly(w, resp)
 		return
 	}
-	x.track(replica.Response, nil) // a gRPC call is a request, however long it lasts
+	body := resp.Body
+	// Closing may block. Cancelling ctx would go unnoticed while the transport waits for the caller's next message.
+	defer x.trackBody(resp, replica.GRPC, func() { go func() { _ = body.Close() }() })()
 	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
 	// read.
 	err = f.relayResponse(w, x, resp, func() int { return 0 })
@@ -99,9 +101,13 @@ func (x *exchange) endWithErrorTrailers(w http.ResponseWriter, err error) {
 		Detail: "The replica ended the stream without a status. Check the function's logs.",
 	}
 	var tooLargeErr *http.MaxBytesError
-	if errors.As(err, &tooLargeErr) {
+	switch {
+	case errors.As(err, &tooLargeErr):
 		p = x.tooLargeProblem(tooLargeErr)
-	} else {
+	case x.connection.Load().MustClose():
+		p.Title = "Replica is stopping"
+		p.Detail = "SlimFaas ended the stream in order to stop its replica. Open it again."
+	default:
 		x.recordTruncation(err)
 		if notice := x.lease.StopNotice(x.inbound.Context()); notice != "" {
 			p.Detail = notice + "."

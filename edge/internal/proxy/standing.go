@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 
@@ -32,6 +33,8 @@ func (x *exchange) classifyResponse(resp *http.Response) responseKind {
 	case x.inbound.Header.Get("Mcp-Method") == "subscriptions/listen":
 	case spec.HasNoWakeHeader(x.inbound.Header):
 	case len(spec.NoWakePaths) > 0 && !spec.Wakes(method, x.subpath, ""):
+	case method == http.MethodGet:
+		return responseKind{connection: replica.StreamedGet}
 	default:
 		return responseKind{connection: replica.StreamedResponse}
 	}
@@ -48,6 +51,34 @@ func (x *exchange) track(kind replica.ConnectionKind, onClose func()) {
 	if c := x.lease.TrackConnection(kind, x.Client, x.StreamIdleTimeout, onClose); c != nil {
 		x.connection.Store(c)
 	}
+}
+
+// trackBody is track for a response that is about to be relayed. It replaces resp.Body until restore is called.
+func (x *exchange) trackBody(resp *http.Response, kind replica.ConnectionKind, onClose func()) (restore func()) {
+	x.track(kind, onClose)
+	body := resp.Body
+	if body != http.NoBody {
+		resp.Body = trackedBody{body, x}
+	}
+	return func() { resp.Body = body }
+}
+
+// trackedBody tells the exchange's connection about a response body. Between two reads, the relay is writing to the
+// caller.
+type trackedBody struct {
+	io.ReadCloser
+	x *exchange
+}
+
+func (b trackedBody) Read(p []byte) (int, error) {
+	c := b.x.connection.Load()
+	c.SetBlocked(false)
+	n, err := b.ReadCloser.Read(p)
+	if n > 0 {
+		c.RecordBody(b.x.HeaderTimeout)
+		c.SetBlocked(true)
+	}
+	return n, err
 }
 
 // recordActivity notes that bytes have passed in either direction.
@@ -68,14 +99,14 @@ func (f *Forwarder) relayAndTrack(
 	w http.ResponseWriter, x *exchange, resp *http.Response, conn upstream.Exchange,
 ) (isIntact bool, err error) {
 	kind := x.classifyResponse(resp)
-	needsTracking := kind.connection == replica.EventStream || x.StreamIdleTimeout > 0
+	needsTracking := kind.connection >= replica.StreamedGet || x.StreamIdleTimeout > 0
 	if !needsTracking || resp.Body == http.NoBody || http1.BufferedBody(resp.Body) != nil {
 		return true, f.relayResponse(w, x, resp, conn.Buffered)
 	}
 	closing, onClose := context.WithCancel(context.Background())
 	defer onClose()
 	stop := context.AfterFunc(closing, func() { _ = conn.Close() })
-	x.track(kind.connection, onClose)
+	defer x.trackBody(resp, kind.connection, onClose)()
 	err = f.relayResponse(w, x, resp, conn.Buffered)
 	isIntact = stop()
 	if !isIntact && kind.endsCleanly && errors.Is(err, errResponseTruncated) {

@@ -251,14 +251,17 @@ func (s *CallCodec) decodeBody(received []byte) (payload []byte, err error) {
 
 // recordStreamActivity watches the traffic of a response that did not arrive in one piece.
 func (s *CallCodec) recordStreamActivity(hasPayload bool) {
-	switch {
-	case !s.isTracked:
+	if !s.isTracked {
 		s.isTracked = true
 		s.exchange.track(s.kind.connection, s.OnMustClose)
-	case hasPayload:
-		s.exchange.recordActivity()
+	}
+	if hasPayload {
+		s.exchange.connection.Load().RecordBody(s.exchange.HeaderTimeout)
 	}
 }
+
+// SetBlocked notes whether a part of the response is waiting for the caller to take it.
+func (s *CallCodec) SetBlocked(isBlocked bool) { s.exchange.connection.Load().SetBlocked(isBlocked) }
 
 // MustClose reports whether the response is an event stream that must end now, because its replica is about to stop.
 func (s *CallCodec) MustClose() bool { return s.exchange.connection.Load().MustClose() }

@@ -38,6 +38,7 @@ type Lease struct {
 	holdsDialPermit   bool // counted by the replica's dialLimiter
 	usesSecondaryPort bool // see UsePort
 	isAdmitted        bool // counted in the replica's admittedCalls
+	isServed          bool // admitted while the replica served everybody
 }
 
 // leaseMode says how a call has come to its replica.
@@ -67,7 +68,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 		if r == nil {
 			return nil, false
 		}
-		if lease, ok := f.leaseIfWithinLimits(r, kind, leaseBalanced); ok {
+		if lease, ok := f.lease(r, kind, leaseBalanced); ok {
 			return lease, true
 		}
 	}
@@ -79,7 +80,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bool) {
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.Usable() {
-			return f.leaseIfWithinLimits(r, kind, leaseNamed)
+			return f.lease(r, kind, leaseNamed)
 		}
 	}
 	return nil, false
@@ -328,11 +329,12 @@ func (l *Lease) MarkFailed() {
 }
 
 // IsShuttingDown reports whether the function table shows the replica as draining or gone, or no longer lists
-// it.
+// it. A replica that serves during a restart is not shutting down yet.
 func (l *Lease) IsShuttingDown() bool {
 	for _, r := range l.Function.Replicas() {
 		if r.Name == l.Name {
-			return r.State == wire.ReplicaState_REPLICA_STATE_DRAINING || r.State == wire.ReplicaState_REPLICA_STATE_GONE
+			isDraining := r.State == wire.ReplicaState_REPLICA_STATE_DRAINING && !r.state.isServing()
+			return isDraining || r.State == wire.ReplicaState_REPLICA_STATE_GONE
 		}
 	}
 	return true

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,14 +15,19 @@ import (
 // function has SlimFaas/StreamIdleTimeout.
 const defaultSilenceTimeout = 5 * time.Second
 
+// feedSilenceTimeout is how long a feed must carry no bytes to count as a standing connection in a group switch.
+const feedSilenceTimeout = 30 * time.Second
+
 // ConnectionKind classifies a call whose response has begun and goes on.
 type ConnectionKind uint8
 
 // The kinds of connection. From EventStream on they are standing connections: they have no end of their own, so a
-// drain closes them.
+// drain closes them. A StreamedGet or GRPC whose body has begun is a feed, which may or may not have an end.
 const (
-	Response         ConnectionKind = iota // a gRPC call, or a response with a length
+	Response         ConnectionKind = iota // with a length
 	StreamedResponse                       // without a length; an event stream while it is idle
+	StreamedGet                            // a StreamedResponse to a GET
+	GRPC                                   // never idle before its first message, because it may be a slow unary call
 	EventStream
 	WebSocket
 	Upgraded // to any other protocol
@@ -32,21 +38,24 @@ const (
 // the call stops keeping the function awake, until the next byte. A standing connection is also closed when the
 // replica's record asks for that. The methods of a nil Connection do nothing.
 type Connection struct {
-	lease       *Lease
-	kind        ConnectionKind
-	client      netip.Addr
-	openedAt    time.Time
-	wasAdmitted bool          // its request was admitted during a drain
-	idleTimeout time.Duration // SlimFaas/StreamIdleTimeout, or zero
-	// silenceTimeout is zero if silence changes nothing for this connection.
-	silenceTimeout time.Duration
+	lease          *Lease
+	kind           ConnectionKind
+	client         netip.Addr
+	openedAt       time.Time
+	wasAdmitted    bool          // its request was admitted during a drain
+	idleTimeout    time.Duration // SlimFaas/StreamIdleTimeout, or zero
 	onClose        func()
 	lastActivityAt atomic.Int64 // Unix nanoseconds
 	isSilent       atomic.Bool
+	isBlocked      atomic.Bool // see SetBlocked
+	isFeed         atomic.Bool
 	mustClose      atomic.Bool
 
 	// Guarded by the mutex of the replica's connectionSet.
-	timer      *time.Timer // runs check; not pending while the connection is silent and may stay open
+	timer      *time.Timer // runs check when time alone may change the connection's state
+	feedSince  time.Time
+	feedLimit  time.Duration // how long a feed that a restart has admitted may delay its last hold
+	hasExpired bool          // feedLimit has passed
 	isStanding bool
 	hasEnded   bool
 }
@@ -56,10 +65,18 @@ type connectionSet struct {
 	mu            sync.Mutex // guards the fields below, and the counted calls of the connections' leases
 	open          map[*Connection]struct{}
 	standingCount uint32
-	closure       wire.Closure // from the replica's newest record
-	closureSince  time.Time
-	endsAdmitted  bool   // the replica is draining, and takes no requests of sessions
 	closedSilent  uint32 // connections closed for their silence since the replica was last ready
+	connectionRules
+	closureSince time.Time
+	lastHoldAt   time.Time // when the replica stopped serving during this drain, or zero
+}
+
+// connectionRules are what the newest record says about the connections to a replica.
+type connectionRules struct {
+	closure      wire.Closure
+	endsAdmitted bool // the replica is draining, and takes no requests of sessions
+	serves       bool
+	yieldsGroup  bool
 }
 
 // TrackConnection watches the lease's call until End. It returns nil if there is nothing to watch. idleTimeout is
@@ -70,16 +87,13 @@ type connectionSet struct {
 func (l *Lease) TrackConnection(
 	kind ConnectionKind, client netip.Addr, idleTimeout time.Duration, onClose func(),
 ) *Connection {
-	if kind < EventStream && idleTimeout <= 0 {
+	if kind < StreamedGet && idleTimeout <= 0 {
 		return nil
 	}
 	now := time.Now()
 	c := &Connection{
 		lease: l, kind: kind, client: client.Unmap(), openedAt: now, wasAdmitted: l.isAdmitted,
-		idleTimeout: idleTimeout, silenceTimeout: idleTimeout, onClose: onClose,
-	}
-	if kind == EventStream || kind == WebSocket {
-		c.silenceTimeout = cmp.Or(idleTimeout, defaultSilenceTimeout)
+		idleTimeout: idleTimeout, onClose: onClose,
 	}
 	c.lastActivityAt.Store(now.UnixNano())
 	l.connection = c
@@ -96,13 +110,41 @@ func (l *Lease) TrackConnection(
 
 // RecordActivity notes that bytes have passed in either direction.
 func (c *Connection) RecordActivity() {
-	if c == nil || c.silenceTimeout <= 0 {
+	if c == nil || (c.kind > WebSocket && c.idleTimeout <= 0) {
 		return
 	}
 	c.lastActivityAt.Store(time.Now().UnixNano())
 	if c.isSilent.Load() {
 		c.check()
 	}
+}
+
+// RecordBody is RecordActivity for a part of the response body. callTimeout is the function's HttpTimeout. A feed gets
+// half of it in the last hold of a restart, which leaves the held calls the other half for the new replica's start.
+func (c *Connection) RecordBody(callTimeout time.Duration) {
+	c.RecordActivity()
+	if c == nil || (c.kind != StreamedGet && c.kind != GRPC) || c.isFeed.Load() {
+		return
+	}
+	s := &c.lease.state.connections
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c.isFeed.Store(true)
+	c.feedSince = time.Now()
+	c.feedLimit = callTimeout / 2
+	c.update(c.feedSince)
+}
+
+// SetBlocked notes whether a part of the response is waiting for the caller to take it. A slow reader can take minutes
+// to ask for more, which is no silence of its feed.
+func (c *Connection) SetBlocked(isBlocked bool) {
+	if c == nil || !c.isFeed.Load() {
+		return
+	}
+	if !isBlocked {
+		c.RecordActivity() // first, so that no check takes the wait for a silence
+	}
+	c.isBlocked.Store(isBlocked)
 }
 
 // MustClose reports whether the connection's onClose has been called.
@@ -112,60 +154,76 @@ func (c *Connection) check() {
 	s := &c.lease.state.connections
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !c.hasEnded && !c.MustClose() { // the bytes of a closing handshake must not cancel the sleep that caused it
-		c.update(time.Now())
-	}
+	c.update(time.Now())
 }
 
 // update brings the counts in line with the connection's traffic, closes it if the closure covers it, and schedules
 // the next check. The set's mutex must be held.
 func (c *Connection) update(now time.Time) {
-	s := &c.lease.state.connections
-	untilSilent := c.silenceTimeout - now.Sub(time.Unix(0, c.lastActivityAt.Load()))
-	c.setSilent(c.silenceTimeout > 0 && untilSilent <= 0)
-	switch {
-	case c.mustClose.Load():
+	if c.hasEnded || c.MustClose() { // the bytes of a closing handshake must not cancel the sleep that caused it
 		return
+	}
+	var untilCheck time.Duration
+	hasPassed := func(since time.Time, timeout time.Duration) bool {
+		left := timeout - now.Sub(since)
+		if left > 0 {
+			untilCheck = min(cmp.Or(untilCheck, left), left)
+		}
+		return left <= 0
+	}
+	c.classify(hasPassed)
+	s := &c.lease.state.connections
+	switch {
 	case !c.isStanding:
 	case s.closure == wire.Closure_CLOSURE_ALL,
 		// The request did not show that it opens an event stream, which a draining replica must not wait for.
-		s.endsAdmitted && c.wasAdmitted && c.kind >= EventStream,
+		s.endsAdmitted && c.wasAdmitted && !c.lease.isServed && c.kind >= EventStream,
 		s.closure == wire.Closure_CLOSURE_UPGRADED && (c.kind == WebSocket || c.kind == Upgraded):
 		c.close()
-		return
-	case s.closure == wire.Closure_CLOSURE_SILENT && c.kind <= WebSocket:
-		untilSilent = max(untilSilent, c.silenceTimeout-now.Sub(s.closureSince))
-		if untilSilent <= 0 {
-			s.closedSilent++
-			c.close()
-			return
-		}
+	case s.closure == wire.Closure_CLOSURE_SILENT && c.kind <= WebSocket && c.isSilent.Load() &&
+		hasPassed(s.closureSince, cmp.Or(c.idleTimeout, defaultSilenceTimeout)):
+		s.closedSilent++
+		c.close()
 	}
 	switch {
-	case c.silenceTimeout <= 0 || untilSilent <= 0:
+	case untilCheck == 0:
 	case c.timer == nil:
-		c.timer = time.AfterFunc(untilSilent, c.check)
+		c.timer = time.AfterFunc(untilCheck, c.check)
 	default:
-		c.timer.Reset(untilSilent)
+		c.timer.Reset(untilCheck)
 	}
 }
 
-// setSilent records whether the connection is silent, and with that whether it is standing and keeps the function
-// awake. The set's mutex must be held.
-func (c *Connection) setSilent(isSilent bool) {
-	c.isSilent.Store(isSilent)
-	c.setStanding(c.kind >= EventStream || (c.kind == StreamedResponse && isSilent))
-	call := &c.lease.countedCall
+// classify decides whether the connection is silent, is standing, and keeps its function awake. The set's mutex must
+// be held.
+func (c *Connection) classify(hasPassed func(since time.Time, timeout time.Duration) bool) {
+	s := &c.lease.state.connections
+	isFeed := c.isFeed.Load()
+	isBlocked := c.isBlocked.Load()
+	activeAt := time.Unix(0, c.lastActivityAt.Load())
+	isIdle := c.idleTimeout > 0 && (c.kind != GRPC || isFeed) && hasPassed(activeAt, c.idleTimeout)
+	isSilent := isIdle
 	switch {
-	case c.idleTimeout <= 0:
-		call.MarkStanding(isSilent)
-	case isSilent:
+	case isFeed && s.yieldsGroup:
+		isSilent = isIdle || hasPassed(activeAt, timescale.Of(feedSilenceTimeout))
+	case c.kind == EventStream || c.kind == WebSocket:
+		isSilent = hasPassed(activeAt, cmp.Or(c.idleTimeout, defaultSilenceTimeout))
+	}
+	c.isSilent.Store(isSilent)
+	c.hasExpired = isFeed && c.wasAdmitted && !s.lastHoldAt.IsZero() &&
+		hasPassed(s.lastHoldAt, c.feedLimit) && hasPassed(c.feedSince, c.feedLimit)
+	c.setStanding(c.kind >= EventStream || c.hasExpired || (isSilent && c.kind != Response && !isBlocked))
+
+	call := &c.lease.countedCall
+	if isIdle {
 		call.MarkIdle()
-	default:
-		call.MarkActive()
-		if c.isStanding {
-			call.MarkStanding(false)
-		}
+		return
+	}
+	call.MarkActive()
+	if c.isStanding {
+		call.MarkStanding(isSilent)
+	} else {
+		call.MarkRequest()
 	}
 }
 
@@ -207,33 +265,31 @@ func (c *Connection) end() {
 
 // applyRecord closes the connections that the replica's closure covers, including those that are added while it is in
 // effect.
-func (s *connectionSet) applyRecord(r *wire.Replica) {
+func (s *connectionSet) applyRecord(r *wire.Replica, yieldsGroup bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY {
 		s.closedSilent = 0
 	}
-	endsAdmitted := r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING && !r.GetKeepsSessions()
-	if r.GetClosure() == s.closure && endsAdmitted == s.endsAdmitted {
+	isDraining := r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING
+	rules := connectionRules{
+		closure: r.GetClosure(), endsAdmitted: isDraining && !r.GetKeepsSessions(), serves: r.GetServes(),
+		yieldsGroup: yieldsGroup,
+	}
+	if rules == s.connectionRules {
 		return
 	}
-	s.endsAdmitted = endsAdmitted
 	now := time.Now()
-	if r.GetClosure() != s.closure {
-		s.closure = r.GetClosure()
+	if rules.closure != s.closure {
 		s.closureSince = now
 	}
+	if !isDraining || rules.serves {
+		s.lastHoldAt = time.Time{}
+	} else if s.serves {
+		s.lastHoldAt = now
+	}
+	s.connectionRules = rules
 	for c := range s.open {
 		c.update(now)
-	}
-}
-
-// drainReport returns the counts of a draining replica's open calls, all taken at the same moment.
-func (s *replicaState) drainReport() *wire.DrainReport {
-	s.connections.mu.Lock()
-	defer s.connections.mu.Unlock()
-	open, admitted := s.countCalls()
-	return &wire.DrainReport{
-		Open: open, Admitted: admitted, Connections: s.connections.standingCount, ClosedSilent: s.connections.closedSilent,
 	}
 }

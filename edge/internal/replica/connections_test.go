@@ -142,7 +142,7 @@ func TestStreamedResponseIsAnEventStreamWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fx := newDrainFixture(t)
-		streamed, grpc := fx.open(replica.StreamedResponse, time.Minute), fx.open(replica.Response, time.Minute)
+		streamed, sized := fx.open(replica.StreamedResponse, time.Minute), fx.open(replica.Response, time.Minute)
 		fx.apply(draining, wire.Closure_CLOSURE_UNSPECIFIED)
 		fx.expectReport(2, 0, 0)
 		fx.wait(time.Minute)
@@ -153,7 +153,7 @@ func TestStreamedResponseIsAnEventStreamWhileIdle(t *testing.T) {
 		fx.expectClosed("a response that flows", streamed, false)
 		fx.wait(time.Minute)
 		fx.expectClosed("an idle response", streamed, true)
-		fx.expectClosed("an idle gRPC call", grpc, false)
+		fx.expectClosed("an idle response with a length", sized, false)
 	})
 }
 

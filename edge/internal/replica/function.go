@@ -295,7 +295,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 			state.inRecord = true
 		}
 		f.updateRoutingMode(state, r, isColdStart)
-		state.connections.applyRecord(r)
+		state.connections.applyRecord(r, rec.GetYieldsGroup())
 		state.keepStopNotice(r)
 		newSnapshot.replicas = append(newSnapshot.replicas, entry)
 	}

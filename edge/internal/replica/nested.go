@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -35,7 +36,7 @@ func (f *Function) TryLeaseNested(origin *Function) (*Lease, bool) {
 	offset := int(f.roundRobinCounter.Add(1))
 	for i := range replicas {
 		if r := replicas[(offset+i)%len(replicas)]; r.takesNestedFrom(origin) {
-			if lease, ok := f.admit(r, leaseNested); ok {
+			if lease, ok := f.admit(r, load.Sync, leaseNested); ok {
 				return lease, true
 			}
 		}

@@ -33,6 +33,7 @@ const (
 	routingAfterProbe       // only after this edge's own probe has succeeded
 	routingEnabled
 	routingSessionsOnly // see Replica.KeepsSessions
+	routingServing      // like routingEnabled, but the replica drains, so new calls are counted apart
 )
 
 // replicaState is the mutable state of one incarnation of a replica. Each update of the function table
@@ -89,7 +90,9 @@ func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdSta
 			routingMode = routingAfterProbe
 		}
 	case wire.ReplicaState_REPLICA_STATE_DRAINING:
-		if r.GetKeepsSessions() {
+		if r.GetServes() {
+			routingMode = routingServing
+		} else if r.GetKeepsSessions() {
 			routingMode = routingSessionsOnly
 		}
 	}
@@ -114,8 +117,11 @@ func (f *Function) markUsable(s *replicaState, isFirstReplica bool) {
 
 func (s *replicaState) isUsable() bool {
 	routingMode := s.routingMode.Load()
-	return routingMode == routingEnabled || routingMode == routingAfterProbe && s.passedReadinessProbe.Load()
+	return routingMode == routingEnabled || routingMode == routingServing ||
+		(routingMode == routingAfterProbe && s.passedReadinessProbe.Load())
 }
+
+func (s *replicaState) isServing() bool { return s.routingMode.Load() == routingServing }
 
 func incarnationKeyOf(r *wire.Replica) string { return incarnationKey(r.GetName(), r.GetInstance()) }
 

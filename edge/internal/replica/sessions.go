@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// admittedCalls counts the open calls that a draining replica has taken for its sessions, or as nested calls. The
-// scaler subtracts them from all open calls to see whether earlier work is left, so both counts change under mu.
+// admittedCalls counts the open calls that a replica has taken during a drain. The scaler subtracts them from all open
+// calls to see whether earlier work is left, so these counts all change under mu.
 type admittedCalls struct {
-	mu    sync.Mutex
-	count uint32
+	mu     sync.Mutex
+	count  uint32 // for its sessions, or as nested calls
+	served uint32 // while it served everybody
 }
 
 // KeepsSessions reports whether the replica is draining, but still takes the requests of its sessions.
@@ -23,22 +25,36 @@ func (f *Function) TryLeaseForSession(r *Replica) (*Lease, bool) {
 	if !r.KeepsSessions() {
 		return f.TryLeaseNamedReplica(r.Name, load.Sync)
 	}
-	return f.admit(r, leaseDraining)
+	return f.admit(r, load.Sync, leaseDraining)
 }
 
-// admit leases a replica that takes no other new calls.
-func (f *Function) admit(r *Replica, mode leaseMode) (*Lease, bool) {
+// lease leases a usable replica.
+func (f *Function) lease(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
+	if r.state.isServing() {
+		return f.admit(r, kind, mode)
+	}
+	return f.leaseIfWithinLimits(r, kind, mode)
+}
+
+// admit leases a replica for a call that a drain must not take for earlier work.
+func (f *Function) admit(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()
 	f.load.AddAdmitted(1) // first, so that no report takes the call for earlier work
-	lease, ok := f.leaseIfWithinLimits(r, load.Sync, mode)
+	lease, ok := f.leaseIfWithinLimits(r, kind, mode)
 	if !ok {
 		f.load.AddAdmitted(-1)
 		return nil, false
 	}
 	lease.isAdmitted = true
-	admitted.count++
+	lease.isServed = mode == leaseBalanced || mode == leaseNamed || r.state.isServing()
+	if lease.isServed {
+		admitted.served++
+		f.load.AddAdmitted(-1) // a group switch must wait for it as for any request
+	} else {
+		admitted.count++
+	}
 	return lease, true
 }
 
@@ -56,13 +72,38 @@ func (l *Lease) endCall() {
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()
 	l.countedCall.End()
+	if l.isServed {
+		admitted.served--
+		return
+	}
 	admitted.count--
 	l.Function.load.AddAdmitted(-1)
 }
 
-// countCalls returns the number of open calls, and how many of them were admitted during a drain.
-func (s *replicaState) countCalls() (open, admitted uint32) {
+// drainReport returns the counts of a draining replica's open calls, all taken at the same moment.
+func (s *replicaState) drainReport() *wire.DrainReport {
+	s.connections.mu.Lock()
+	defer s.connections.mu.Unlock()
 	s.admitted.mu.Lock()
 	defer s.admitted.mu.Unlock()
-	return uint32(max(0, s.load.OpenCalls())), s.admitted.count
+	report := &wire.DrainReport{
+		Open: uint32(max(0, s.load.OpenCalls())), Admitted: s.admitted.count, Served: s.admitted.served,
+		Connections: s.connections.standingCount, ClosedSilent: s.connections.closedSilent,
+	}
+	for c := range s.connections.open {
+		if !c.isStanding || !c.wasAdmitted {
+			continue
+		}
+		if c.lease.isServed {
+			report.Served--
+		} else if s.connections.endsAdmitted {
+			report.Admitted--
+		}
+		if c.hasExpired {
+			report.Expired++
+		} else if c.lease.isServed {
+			report.ServedConnections++
+		}
+	}
+	return report
 }

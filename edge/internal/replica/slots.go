@@ -205,7 +205,7 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 	acceptsCallsByKey := map[string]bool{}
 	for _, r := range f.snapshot.Load().replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY ||
-			r.KeepsSessions() || r.takesNested() {
+			r.KeepsSessions() || r.takesNested() || r.state.isServing() {
 			acceptsCallsByKey[r.IncarnationKey()] = true
 		}
 	}

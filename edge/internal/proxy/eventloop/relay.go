@@ -157,6 +157,7 @@ func (l *loop) writeOutput(c *callerConn, output *proxy.Output) bool {
 		b.buffer, n = append(b.buffer, piece[skipped:]...), n-skipped
 	}
 	c.exchange.backlog = b
+	c.exchange.codec.SetBlocked(true)
 	l.poller.rearm(c.FD)
 	var deadline time.Time
 	if timeout := l.Calls.Forwarder.IdleTimeoutFor(c.exchange.admission.Function); timeout > 0 {
@@ -179,6 +180,7 @@ func (l *loop) writeBacklog(c *callerConn) {
 		return
 	}
 	x.releaseBacklog()
+	x.codec.SetBlocked(false)
 	l.setWriteDeadline(c, time.Time{})
 	if x.phase == flushing {
 		l.finishExchange(c)
