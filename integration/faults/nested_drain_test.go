@@ -99,6 +99,29 @@ func getStatus(ctx context.Context, target string) string {
 	return response.Status
 }
 
+// awaitDirectCalls waits until a caller that is no function, and does not wait, gets the status from both edges.
+func awaitDirectCalls(c *cluster.Cluster, function string, want int) {
+	for edgeIndex := range 2 {
+		c.Eventually(time.Minute, fmt.Sprint("callers that are no function get ", want), func() error {
+			status, body, err := c.Do(edgeIndex, "GET", "/function/"+function+"/", http.Header{"Prefer": {"wait=0"}}, nil)
+			return harness.CheckStatus(status, want, body, err)
+		})
+	}
+}
+
+// awaitServingRestart waits until the first hold of a restart is over.
+func awaitServingRestart(t *testing.T, c *cluster.Cluster, function string) {
+	t.Helper()
+	c.Eventually(time.Minute, "the restart waits for the request", func() error {
+		if _, body, err := c.Get(0, "/explain/"+function); !strings.Contains(string(body), " open on ") {
+			return fmt.Errorf("%s %w", body, err)
+		}
+		return nil
+	})
+	harness.WaitForTable(t, c)
+	awaitDirectCalls(c, function, http.StatusOK)
+}
+
 func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Records) {
 	get := func(target string) string { return getStatus(t.Context(), target) }
 	first := n.chain[0]
@@ -123,11 +146,11 @@ func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Record
 	if status, body, err := c.Do(0, n.method, n.path, nil, nil); err != nil || status >= 300 {
 		t.Fatalf("%s: %d %s %v", n.path, status, body, err)
 	}
-	for edgeIndex := range 2 {
-		c.Eventually(time.Minute, "callers that are no function are held back", func() error {
-			status, body, err := c.Do(edgeIndex, "GET", "/function/"+first+"/", http.Header{"Prefer": {"wait=0"}}, nil)
-			return harness.CheckStatus(status, http.StatusServiceUnavailable, body, err)
-		})
+	isRestart := strings.HasPrefix(n.path, "/restart/")
+	if isRestart {
+		awaitServingRestart(t, c, first)
+	} else {
+		awaitDirectCalls(c, first, http.StatusServiceUnavailable)
 	}
 
 	// This request is admitted during the drain, and comes back through another function after the first has ended.
@@ -151,14 +174,18 @@ func (n nestedCase) run(t *testing.T, c *cluster.Cluster, records harness.Record
 	if status := harness.Receive(t, result); status != "200 OK" {
 		t.Errorf("the request in progress got %s", status)
 	}
-	c.Eventually(time.Minute, "other functions are held back", func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
-		if status := getStatus(ctx, chainURL(c, "relay", first)); status == "200 OK" {
-			return errors.New(status)
-		}
-		return nil
-	})
+	if isRestart { // its last hold takes the calls of all functions while the late request is open
+		awaitDirectCalls(c, first, http.StatusServiceUnavailable)
+	} else {
+		c.Eventually(time.Minute, "other functions are held back", func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			defer cancel()
+			if status := getStatus(ctx, chainURL(c, "relay", first)); status == "200 OK" {
+				return errors.New(status)
+			}
+			return nil
+		})
+	}
 	harness.Must(t, os.WriteFile(lateGate, nil, 0o600))
 	if status := harness.Receive(t, lateResult); status != "200 OK" {
 		t.Errorf("the admitted request got %s", status)

@@ -276,6 +276,9 @@ func (a *app) serveGRPC(_ any, stream grpc.ServerStream) error {
 	if p.Down.Count > 0 { // otherwise the response consists of trailers only
 		_ = stream.SendHeader(metadata.Pairs("x-served-by", "app"))
 	}
+	if p.Down.Beat > 0 {
+		p.Down.isGateOpen = func() bool { return a.isOpen(p.Gate) }
+	}
 	_ = p.Down.send(ctx, messages)
 	a.awaitGate(ctx, p.Gate)
 	reading.Wait()

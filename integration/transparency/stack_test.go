@@ -58,25 +58,17 @@ type stack struct {
 
 // A fixture is what all stacks share.
 type fixture struct {
-	dir      string // has the application's records
-	edge     string // the program
-	tlsFile  string // has the certificate and its key
-	tlsRoots *x509.CertPool
-	direct   map[server]route
+	dir          string // has the application's records
+	edge         string // the program
+	scalerScript string // shell code that replaces the scaler, or empty
+	tlsFile      string // has the certificate and its key
+	tlsRoots     *x509.CertPool
+	direct       map[server]route
 }
 
 func newFixture(t *testing.T) *fixture {
 	fx := &fixture{dir: t.TempDir(), direct: map[server]route{}, tlsRoots: x509.NewCertPool()}
-	fx.edge = filepath.Join(cmp.Or(basePrograms, cluster.Bin()), "edge")
-	if !isFullSize {
-		fx.edge = filepath.Join(fx.dir, "edge")
-		flags := fmt.Sprint("-ldflags=-s -w -X github.com/slimfaas/slimfaas/shared/timescale.divisorText=", timerDivisor)
-		build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", flags, "-o", fx.edge, "../../edge")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("building an edge with shortened timers: %v\n%s", err, out)
-		}
-	}
+	fx.edge = fx.program(t, "edge")
 
 	source := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate, which covers *.example.com
 	source.Close()
@@ -92,6 +84,21 @@ func newFixture(t *testing.T) *fixture {
 		fx.direct[server] = fx.startApp(t, server)
 	}
 	return fx
+}
+
+// program returns the path of one of our programs, which has shortened timers in the short run.
+func (fx *fixture) program(t *testing.T, name string) string {
+	if isFullSize {
+		return filepath.Join(cmp.Or(basePrograms, cluster.Bin()), name)
+	}
+	path := filepath.Join(fx.dir, name)
+	flags := fmt.Sprint("-ldflags=-s -w -X github.com/slimfaas/slimfaas/shared/timescale.divisorText=", timerDivisor)
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", flags, "-o", path, "../../"+name)
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the %s with shortened timers: %v\n%s", name, err, out)
+	}
+	return path
 }
 
 // startApp serves the application in this process until the test ends.
@@ -162,7 +169,7 @@ func (fx *fixture) start(t *testing.T, scenarios []scenario) *stack {
 	st.Cluster = cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: len(st.edges), Ports: 2 * len(functions), NoRestart: true, Programs: basePrograms,
 		Functions: manifest, Env: []string{"EDGE_PUBLIC_ADDRESS=127.0.0.1:0"},
-		Prelude: map[string]string{"edge": st.edgeScript()},
+		Prelude: map[string]string{"edge": st.edgeScript(), "scaler": fx.scalerScript},
 	})
 	for name, s := range functions {
 		if !s.needsBatch() {

@@ -69,7 +69,7 @@ func stopScenarios() (all []scenario) {
 		}
 		for _, reason := range []stopReason{forSleep, forScaleIn, forAutoscaling, forRestart, forPause, forGroup} {
 			if !exchanges[name].isStanding() {
-				add(reason, "silent", func(s *scenario) { s.hold = outlastingSleep })
+				add(reason, "silent", silentRequest)
 				continue
 			}
 			add(reason, "silent", silentStream)
@@ -108,6 +108,16 @@ func (s *scenario) stopFor(reason stopReason) {
 func (s *scenario) expectCut(protection string, within time.Duration) {
 	s.protection = protection
 	s.hold = within
+}
+
+// silentRequest is a request whose response pauses. A group switch takes a feed for a standing connection after
+// a silence, which TestBystander checks, so that feed keeps sending.
+func silentRequest(s *scenario) {
+	s.hold = outlastingSleep
+	if s.stop == forGroup && s.isFeed() {
+		s.Down.Count = 200
+		s.Down.Beat = time.Second
+	}
 }
 
 // silentStream is a standing connection on which nothing happens. Only a scale-in waits for it.
