@@ -137,6 +137,7 @@ sections:
         example: 10m
         description: >-
           How long a streamed response or WebSocket without traffic still counts as activity. WebSocket pings are traffic.
+          For a gRPC stream, it applies once the replica has sent a message.
           The connection is closed before the replica stops. During a restart, a pause or a switch in an exclusive group,
           it also replaces the 5 seconds of silence after which a WebSocket or event stream is closed.
           It does not extend the drain's timeout for standing connections, which is 30 seconds by default in a group switch
