@@ -216,6 +216,7 @@ var notLimits = map[string]string{
 		proxy.handshakeTimeout`,
 	"It only chooses among several replicas.": `
 		replica.maxReplicasForFullScan replica.slowStartDuration replica.fullWeight replica.initialWeight`,
+	"TestBystander outlasts it, and stopScenarios stay below it.": `replica.feedSilenceTimeout`,
 	"It applies only while a replica is being stopped.": `
 		replica.MinHoldTime replica.holdFactor wake.releasePollInterval
 		replica.stopNoticePollInterval replica.stopNoticeTimeout tcprelay.CloseHandshakeTimeout`,
