@@ -86,17 +86,24 @@ func TestBystander(t *testing.T) {
 	}
 	st := fx.start(t, scenarios)
 	var running sync.WaitGroup
+	starting := make(chan struct{}, 2*maxStarting) // each case runs only through the edge
 	for _, c := range cases {
-		running.Go(func() { t.Run(c.name, func(t *testing.T) { c.run(t, &batch{stack: st}) }) })
+		starting <- struct{}{}
+		onStarted := sync.OnceFunc(func() { <-starting })
+		running.Go(func() {
+			defer onStarted()
+			t.Run(c.name, func(t *testing.T) { c.run(t, &batch{stack: st}, onStarted) })
+		})
 	}
 	running.Wait()
 }
 
-func (c bystanderCase) run(t *testing.T, b *batch) {
+func (c bystanderCase) run(t *testing.T, b *batch, onStarted func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), drainTimeout+2*testkit.Deadline)
 	defer cancel()
 	gate := newID() + "-end"
 	results := c.beginStop(ctx, t, b, gate)
+	onStarted()
 	via := b.route(c.scenario)
 	want := newClient(ctx, b.direct[concurrent]).do(request{}).outcome()
 	hold := outlasting
@@ -194,7 +201,7 @@ func (c bystanderCase) openExchanges(
 			results <- err
 		}()
 	}
-	b.With(t).Eventually(hangMargin, "the exchanges reach the application", func() error {
+	b.With(t).Eventually(testkit.Deadline, "the exchanges reach the application", func() error {
 		for _, id := range ids {
 			if runs, _ := readRecord(b.dir, id); runs == 0 {
 				return harness.ErrConditionNotMet

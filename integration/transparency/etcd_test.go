@@ -50,6 +50,8 @@ func TestEtcdServesDuringRestart(t *testing.T) {
 			return nil
 		})
 	}
+	st := &stack{Cluster: c}
+	st.operate(t, "POST", "/wake-function/etcd", "")
 	harness.WaitForReadyReplicas(c, "etcd", 1)
 	lease := strings.Fields(etcdctl("lease", "grant", "60"))[1]
 	etcdctl("put", "key", "leased", "--lease="+lease)
@@ -58,7 +60,7 @@ func TestEtcdServesDuringRestart(t *testing.T) {
 	awaitWatch()
 	oldStartTime := startTime()
 
-	(&stack{Cluster: c}).operate(t, "POST", "/restart/etcd", "")
+	st.operate(t, "POST", "/restart/etcd", "")
 	deadline := time.Now().Add(drainTimeout + testkit.Deadline)
 	var longestWait time.Duration
 	for isRestarting := true; isRestarting; notify.Sleep(t.Context(), time.Second) {
