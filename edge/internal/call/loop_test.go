@@ -82,8 +82,11 @@ func TestProxyLoopGets508(t *testing.T) {
 					body, _ := io.ReadAll(response.Body)
 					response.Body.Close()
 					body = append(body, response.Header.Get("Grpc-Message")...)
-					if response.StatusCode != http.StatusLoopDetected || passes.Load() != 32 ||
-						!strings.Contains(string(body), "changeOrigin") {
+					isRefused := response.StatusCode == http.StatusLoopDetected
+					if name == "gRPC" {
+						isRefused = response.Header.Get("Grpc-Status") == "13"
+					}
+					if !isRefused || passes.Load() != 32 || !strings.Contains(string(body), "changeOrigin") {
 						t.Fatalf("after %d passes: %d %s", passes.Load(), response.StatusCode, body)
 					}
 				}

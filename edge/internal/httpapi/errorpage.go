@@ -25,13 +25,16 @@ type responseWriter struct {
 
 var _ problem.Renderer = (*responseWriter)(nil)
 
+// useGRPC makes w report errors as a gRPC status. It still records their HTTP status, for logs, metrics and traces.
+func (w *responseWriter) useGRPC() {
+	w.isGRPC = true
+	w.ResponseWriter = &grpcwire.Writer{ResponseWriter: w.ResponseWriter}
+}
+
 // RenderProblem implements problem.Renderer.
 func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
 	if w.isGRPC {
-		// gRPC clients read the status only from a header that has their content type and ends the stream.
-		header.Set("Content-Type", grpcwire.ContentType)
-		grpcwire.SetStatus(header, "", p)
-		return nil, true
+		return problem.Render(w.ResponseWriter, p)
 	}
 	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
 	if !isNavigation(w.requestHeader) {

@@ -1,7 +1,9 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -10,24 +12,35 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
+type lineWriter chan string
+
+func (w lineWriter) Write(p []byte) (int, error) {
+	w <- string(p)
+	return len(p), nil
+}
+
 func TestOwnErrorsCarryGRPCStatus(t *testing.T) {
 	t.Parallel()
-	e := edgetest.Start(t, edgetest.Config{}, testkit.FreeAddresses(t, 1)[0])
+	logLines := make(lineWriter, 1)
+	e := edgetest.Start(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.AccessLog = accesslog.New(slog.New(slog.NewTextHandler(logLines, nil)), 100)
+	}}, testkit.FreeAddresses(t, 1)[0])
 	transport := &http.Transport{Protocols: &http.Protocols{}}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
 	for _, c := range []struct {
 		path, contentType     string
 		bodyBytes             int
-		status                int
+		status, loggedStatus  int
 		grpcStatus, inMessage string
 	}{
-		{"/function/nobody/t.T/M", "application/grpc", 5, http.StatusNotFound, "12", "urn:slimfaas:"},
-		{"/function/app/t.T/M", "application/grpc+proto", 2 << 20, http.StatusRequestEntityTooLarge, "8", "MaxBodySize"},
-		{"/function/nobody/t.T/M", "application/grpc-web", 5, http.StatusNotFound, "", ""},
+		{"/function/nobody/t.T/M", "application/grpc", 5, 200, 404, "12", "urn:slimfaas:"},
+		{"/function/app/t.T/M", "application/grpc+proto", 2 << 20, 200, 413, "8", "MaxBodySize"},
+		{"/function/nobody/t.T/M", "application/grpc-web", 5, 404, 404, "", ""},
 	} {
 		resp, err := (&http.Client{Transport: transport}).Post("http://"+e.Addr+c.path, c.contentType,
 			strings.NewReader(strings.Repeat("x", c.bodyBytes)))
@@ -42,6 +55,9 @@ func TestOwnErrorsCarryGRPCStatus(t *testing.T) {
 			!strings.Contains(message, c.inMessage) || isTrailersOnly != (c.grpcStatus != "") {
 			t.Errorf("%+v: got %d, %v, %q", c, resp.StatusCode, resp.Header, body)
 		}
+		if line := <-logLines; !strings.Contains(line, fmt.Sprint("status=", c.loggedStatus)) {
+			t.Errorf("%+v: logged %s", c, line)
+		}
 	}
 }
 
@@ -51,13 +67,12 @@ func TestDefaultSizeLimitEndsWithGRPCResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		responseType      string // empty: the function responds after the request
 		edgeLimitExplicit bool
-		wantStatus        int
 		wantGRPCStatus    string // empty: the stream is reset
 	}{
-		"gRPC response":  {"application/grpc", false, http.StatusOK, "0"},
-		"explicit limit": {"application/grpc", true, http.StatusOK, "8"},
-		"no response":    {"", false, http.StatusRequestEntityTooLarge, "8"},
-		"other response": {"text/plain", false, http.StatusOK, ""},
+		"gRPC response":  {"application/grpc", false, "0"},
+		"explicit limit": {"application/grpc", true, "8"},
+		"no response":    {"", false, "8"},
+		"other response": {"text/plain", false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -100,7 +115,7 @@ func TestDefaultSizeLimitEndsWithGRPCResponse(t *testing.T) {
 			}
 			_, _ = io.ReadAll(resp.Body)
 			grpcStatus := resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status")
-			if resp.StatusCode != c.wantStatus || grpcStatus != c.wantGRPCStatus {
+			if resp.StatusCode != http.StatusOK || grpcStatus != c.wantGRPCStatus {
 				t.Errorf("%d, %v, %v", resp.StatusCode, resp.Header, resp.Trailer)
 			}
 		})

@@ -16,7 +16,9 @@ import (
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
 // the response. It returns nil if it has already responded.
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
-	info.writer.isGRPC = grpcwire.IsCall(r)
+	if grpcwire.IsCall(r) {
+		info.writer.useGRPC()
+	}
 	onInternalListener := info.OnInternalListener
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
 		r.Header["Upgrade"] = header.FilterUpgrades(offeredProtocols)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
@@ -81,6 +82,9 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 	f := proxy.New(pool, slog.New(slog.DiscardHandler))
 	p.forwarder = f
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if grpcwire.IsCall(r) {
+			w = &grpcwire.Writer{ResponseWriter: w}
+		}
 		parsedRoute := route.Parse(r.RequestURI)
 		lease, ok := p.fn.TryLeaseReplica(load.Sync, nil)
 		if !ok {

@@ -29,20 +29,20 @@ func TestAcceptedGRPCCallHasOnlyExplicitTimeouts(t *testing.T) {
 		spec               function.Specification
 		edgeIdleIsExplicit bool
 		callerIsQuiet      bool
-		want               int
+		want               string // grpc-status
 	}{
-		"quiet caller":              {callerIsQuiet: true, want: http.StatusOK},
-		"late header":               {want: http.StatusOK},
-		"function's idle timeout":   {function.Specification{CallerIdleTimeout: shortLimit}, false, true, 408},
-		"edge's idle timeout":       {function.Specification{}, true, true, 408},
-		"function's header timeout": {function.Specification{SyncTimeoutIsGiven: true}, false, false, 504},
+		"quiet caller":              {callerIsQuiet: true, want: "0"},
+		"late header":               {want: "0"},
+		"function's idle timeout":   {function.Specification{CallerIdleTimeout: shortLimit}, false, true, "4"},
+		"edge's idle timeout":       {function.Specification{}, true, true, "4"},
+		"function's header timeout": {function.Specification{SyncTimeoutIsGiven: true}, false, false, "4"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// The header timeout also has to cover the connection's setup.
 			edgetest.RetryAfterStall(t, 2*time.Second, func(headerTimeout time.Duration) error {
 				p := startProxy(t, startHTTP2Function(t, func(w http.ResponseWriter, r *http.Request) {
-					if c.want != http.StatusOK {
+					if c.want != "0" {
 						<-r.Context().Done()
 						return
 					}
@@ -59,8 +59,10 @@ func TestAcceptedGRPCCallHasOnlyExplicitTimeouts(t *testing.T) {
 				if c.callerIsQuiet {
 					body, _ = quietBody(t)
 				}
-				if resp := p.postGRPC(t, body); resp.StatusCode != c.want {
-					return fmt.Errorf("got %d, want %d", resp.StatusCode, c.want)
+				got := p.postGRPC(t, body).Header
+				blamesCaller := strings.Contains(got.Get("Grpc-Message"), "urn:slimfaas:body-too-slow")
+				if got.Get("Grpc-Status") != c.want || (c.want != "0" && blamesCaller != c.callerIsQuiet) {
+					return fmt.Errorf("got %v, want status %s", got, c.want)
 				}
 				p.waitForIdle(t)
 				return nil
@@ -81,8 +83,8 @@ func TestGRPCContentTypeLiftsNoLimitWithoutHTTP2(t *testing.T) {
 	p.callTimeout = 10 * shortLimit
 	body, _ := quietBody(t)
 	resp := p.postGRPC(t, io.MultiReader(strings.NewReader("first message"), body))
-	if resp.StatusCode != http.StatusGatewayTimeout {
-		t.Fatalf("got %d", resp.StatusCode)
+	if resp.Header.Get("Grpc-Status") != "4" || !strings.Contains(resp.Header.Get("Grpc-Message"), "HttpTimeout") {
+		t.Fatalf("got %v", resp.Header)
 	}
 	if all := <-received; strings.Contains(string(all), "first message") {
 		t.Errorf("the body was sent: %q", all)

@@ -2,10 +2,10 @@ package proxy_test
 
 import (
 	"bufio"
-	"bytes"
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,7 +15,7 @@ import (
 )
 
 // startRefusingFunction starts an HTTP/2 server that calls refuse for the first refusalCount calls, once it has read
-// afterBytes of each. It responds to later calls with their body.
+// afterBytes of each. It responds to later calls with the digest of their body, which fits any window.
 func startRefusingFunction(
 	t *testing.T, refusalCount int32, afterBytes int, refuse func(*http2.Framer, uint32),
 ) (address string, callCount *atomic.Int32) {
@@ -51,14 +51,16 @@ func startRefusingFunction(
 				_ = framer.WriteHeaders(http2.HeadersFrameParam{
 					StreamID: streamID, BlockFragment: []byte{status200}, EndHeaders: true,
 				})
-				for rest := bytes.NewBuffer(body); rest.Len() > 0; {
-					part := rest.Next(16 << 10)
-					_ = framer.WriteData(streamID, rest.Len() == 0, part)
-				}
+				_ = framer.WriteData(streamID, false, []byte(digest(string(body))))
+				_ = framer.WriteHeaders(http2.HeadersFrameParam{
+					StreamID: streamID, BlockFragment: []byte("\x00\x0bgrpc-status\x010"), EndHeaders: true, EndStream: true,
+				})
 			}
 		}
 	}), callCount
 }
+
+func digest(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) }
 
 func goAway(f *http2.Framer, _ uint32) { _ = f.WriteGoAway(0, http2.ErrCodeNo, nil) }
 
@@ -72,16 +74,16 @@ func TestRefusedGRPCCallIsSentAgain(t *testing.T) {
 		refuse                  func(*http2.Framer, uint32)
 		bodyBytes               int
 		refusalCount, wantCalls int32
-		wantStatus              int
+		wantStatus              string // grpc-status
 	}{
-		"GOAWAY":             {goAway, 5, 1, 2, http.StatusOK},
-		"REFUSED_STREAM":     {resetWith(http2.ErrCodeRefusedStream), 5, 1, 2, http.StatusOK},
-		"64 KiB":             {goAway, 64 << 10, 1, 2, http.StatusOK},
-		"more than 64 KiB":   {goAway, 65 << 10, 1, 1, http.StatusBadGateway},
-		"eight refusals":     {goAway, 5, 8, 9, http.StatusOK},
-		"endless refusals":   {goAway, 5, 100, 9, http.StatusBadGateway},
-		"call may have run":  {resetWith(http2.ErrCodeInternal), 5, 1, 1, http.StatusBadGateway},
-		"protocol violation": {resetWith(http2.ErrCodeProtocol), 5, 1, 1, http.StatusBadGateway},
+		"GOAWAY":             {goAway, 5, 1, 2, "0"},
+		"REFUSED_STREAM":     {resetWith(http2.ErrCodeRefusedStream), 5, 1, 2, "0"},
+		"64 KiB":             {goAway, 64 << 10, 1, 2, "0"},
+		"more than 64 KiB":   {goAway, 65 << 10, 1, 1, "14"},
+		"eight refusals":     {goAway, 5, 8, 9, "0"},
+		"endless refusals":   {goAway, 5, 100, 9, "14"},
+		"call may have run":  {resetWith(http2.ErrCodeInternal), 5, 1, 1, "13"},
+		"protocol violation": {resetWith(http2.ErrCodeProtocol), 5, 1, 1, "13"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -90,11 +92,12 @@ func TestRefusedGRPCCallIsSentAgain(t *testing.T) {
 			sent := strings.Repeat("0123456", c.bodyBytes)[:c.bodyBytes]
 			resp := p.postGRPC(t, strings.NewReader(sent))
 			got, _ := io.ReadAll(resp.Body)
-			if resp.StatusCode != c.wantStatus || callCount.Load() != c.wantCalls {
-				t.Errorf("%d after %d calls: %.300s", resp.StatusCode, callCount.Load(), got)
+			status := resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status")
+			if status != c.wantStatus || callCount.Load() != c.wantCalls {
+				t.Errorf("status %q after %d calls: %v", status, callCount.Load(), resp.Header)
 			}
-			if c.wantStatus == http.StatusOK && string(got) != sent {
-				t.Errorf("the function got %d bytes that differ from the %d sent", len(got), len(sent))
+			if c.wantStatus == "0" && string(got) != digest(sent) {
+				t.Errorf("the function did not get the %d bytes that were sent", len(sent))
 			}
 			p.waitForIdle(t)
 		})
@@ -116,7 +119,8 @@ func TestRefusedGRPCStreamIsSentAgainWhileCallerIsQuiet(t *testing.T) {
 		writer.Close()
 	}()
 	resp := p.postGRPC(t, io.MultiReader(strings.NewReader("first"), rest))
-	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != "first"+later {
-		t.Errorf("%d, %d bytes, %v", resp.StatusCode, len(got), err)
+	got, err := io.ReadAll(resp.Body)
+	if err != nil || string(got) != digest("first"+later) || resp.Trailer.Get("Grpc-Status") != "0" {
+		t.Errorf("%v, %q, %v, %v", resp.Header, got, resp.Trailer, err)
 	}
 }
