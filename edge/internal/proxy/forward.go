@@ -37,7 +37,7 @@ type Forwarder struct {
 	// second, is disconnected because it occupies a replica. The annotation SlimFaas/CallerIdleTimeout takes
 	// precedence. Set the field before the first call.
 	CallerIdleTimeout time.Duration
-	// CallerIdleTimeoutIsExplicit extends CallerIdleTimeout to the request bodies of gRPC calls.
+	// CallerIdleTimeoutIsExplicit extends CallerIdleTimeout to gRPC calls.
 	CallerIdleTimeoutIsExplicit bool
 
 	transport upstream.Transport

@@ -15,6 +15,7 @@ import (
 func (f *Forwarder) relayResponse(
 	w http.ResponseWriter, x *exchange, resp *http.Response, bufferedBytes func() int,
 ) error {
+	w = f.liftDefaultTimeoutForGRPC(w, x, resp)
 	declaredTrailerCount := len(resp.Trailer)
 	if bodyWritten, err := writeHeaderAndBufferedBody(w, resp); bodyWritten {
 		return err

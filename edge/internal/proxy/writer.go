@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 )
 
 // deadlineWriter sets a deadline on each write to an HTTP/1 caller. Only writes are timed, so a response may
@@ -130,6 +132,23 @@ func (w *http2TimeoutWriter) FlushError() error {
 
 // Unwrap is for http.ResponseController: deadlines.
 func (w *http2TimeoutWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// liftDefaultTimeoutForGRPC returns w without its timeout if resp is a gRPC response and nobody has set that timeout.
+// gRPC clients return their window in large steps, so a write may block for minutes while the caller reads steadily.
+func (f *Forwarder) liftDefaultTimeoutForGRPC(
+	w http.ResponseWriter, x *exchange, resp *http.Response,
+) http.ResponseWriter {
+	timed, ok := w.(*http2TimeoutWriter)
+	if ok && resp.ProtoMajor == 2 && grpcwire.HasContentType(resp.Header) && !f.hasExplicitIdleTimeout(x) {
+		return timed.ResponseWriter
+	}
+	return w
+}
+
+// hasExplicitIdleTimeout reports whether CallerIdleTimeout is set, for the edge or for the function.
+func (f *Forwarder) hasExplicitIdleTimeout(x *exchange) bool {
+	return f.CallerIdleTimeoutIsExplicit || x.lease.Function.Spec().CallerIdleTimeout != 0
+}
 
 // bufferPool recycles 32 KiB copy buffers.
 type bufferPool struct{ pool sync.Pool }
