@@ -29,12 +29,12 @@ import (
 )
 
 const (
-	stalledStreamCost = 512 << 10
-	// stalledStreamCapacity is how many streams the default of EDGE_MAX_STALLED_BYTES holds.
-	stalledStreamCapacity = 256
+	stalledUploadCost   = 512 << 10
+	stalledResponseCost = 160 << 10
+	defaultStallBudget  = 128 << 20 // EDGE_MAX_STALLED_BYTES
 )
 
-// stallFixture is an edge with the default budget, a gRPC function "app", and a function "never" that never starts.
+// stallFixture is an edge, a gRPC function "app", and a function "never" that never starts.
 type stallFixture struct {
 	*cluster.Cluster
 	t         *testing.T
@@ -46,6 +46,11 @@ func startStallFixture(t *testing.T, env ...string) stallFixture {
 		w.Header().Set("Content-Type", "application/grpc")
 		controller := http.NewResponseController(w)
 		_ = controller.Flush()
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		if size, err := strconv.ParseInt(r.URL.Query().Get("bytes"), 10, 64); err == nil {
+			_, _ = io.CopyN(w, endlessBody{}, size)
+			return
+		}
 		if r.URL.Path == "/feed" {
 			_, _ = io.Copy(w, endlessBody{})
 			return
@@ -130,13 +135,14 @@ func (f stallFixture) echo(conn *http.ClientConn) {
 		f.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "hello" {
-		f.t.Fatalf("echo: %d %q, %v", resp.StatusCode, body, err)
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || string(body) != "hello" || resp.Trailer.Get("Grpc-Status") != "0" {
+		f.t.Fatalf("echo: %v, %q, %v, %v", resp.Header, body, resp.Trailer, err)
 	}
 }
 
-// counts returns the number of streams that are stalled, and that have been evicted.
-func (f stallFixture) counts() (stalled, evicted int) {
+// counts returns the bytes that stalled streams count as, and the number of streams that have been evicted.
+func (f stallFixture) counts() (stalledBytes, evicted int) {
 	url := fmt.Sprintf("http://127.0.0.1:%d/metrics", f.Ports()["edge-0"]["admin"])
 	r, _ := http.NewRequestWithContext(f.t.Context(), http.MethodGet, url, nil)
 	resp, err := http.DefaultClient.Do(r)
@@ -144,16 +150,16 @@ func (f stallFixture) counts() (stalled, evicted int) {
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	harness.Must(f.t, err)
-	return f.numberAfter("slimfaas_edge_stalled_bytes", text) / stalledStreamCost,
+	return f.numberAfter("slimfaas_edge_stalled_bytes", text),
 		f.numberAfter("slimfaas_edge_stalled_streams_evicted_total", text)
 }
 
-func (f stallFixture) awaitCounts(wantStalled, wantEvicted int, meanwhile func()) {
+// awaitStalled waits until the stalled streams count as wantBytes, without any eviction.
+func (f stallFixture) awaitStalled(wantBytes int) {
 	f.t.Helper()
 	f.Eventually(40*time.Second, "the streams to stall", func() error {
-		meanwhile()
-		if stalled, evicted := f.counts(); stalled != wantStalled || evicted != wantEvicted {
-			return fmt.Errorf("%d stalled and %d evicted, want %d and %d", stalled, evicted, wantStalled, wantEvicted)
+		if stalledBytes, evicted := f.counts(); stalledBytes != wantBytes || evicted != 0 {
+			return fmt.Errorf("%d bytes stalled and %d streams evicted, want %d and 0", stalledBytes, evicted, wantBytes)
 		}
 		return nil
 	})
@@ -194,27 +200,32 @@ func TestOneCallerHolds250StalledUploads(t *testing.T) {
 	for range 249 {
 		uploads.Go(upload)
 	}
-	f.awaitCounts(249, 0, func() {})
+	f.awaitStalled(249 * stalledUploadCost)
 	f.echo(conn) // the connection's last stream
 	uploads.Go(upload)
-	f.awaitCounts(250, 0, func() {})
+	f.awaitStalled(250 * stalledUploadCost)
 	cancel()
-	f.awaitCounts(0, 0, func() {})
+	f.awaitStalled(0)
 }
 
 func TestStalledStreamsStayWithinBudget(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
-		testStalledStreams(t, startStallFixture(t), 200, 4)
+		const budget = 24 << 20 // less than the responses alone need
+		testStalledStreams(t, startStallFixture(t, fmt.Sprint("EDGE_MAX_STALLED_BYTES=", budget)), budget, 200, 4)
 		return
 	}
-	t.Run("40 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 40) })
-	t.Run("400 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 400) })
-	t.Run("4000 connections", func(t *testing.T) { testStalledStreams(t, startStallFixture(t), 2000, 4000) })
-	t.Run("4000 TLS connections", func(t *testing.T) { testStalledStreams(t, startTLSStallFixture(t), 2000, 4000) })
+	for _, connCount := range []int{40, 400, 4000} {
+		t.Run(fmt.Sprint(connCount, " connections"), func(t *testing.T) {
+			testStalledStreams(t, startStallFixture(t), defaultStallBudget, 2000, connCount)
+		})
+	}
+	t.Run("4000 TLS connections", func(t *testing.T) {
+		testStalledStreams(t, startTLSStallFixture(t), defaultStallBudget, 2000, 4000)
+	})
 }
 
 // testStalledStreams offers gRPC responses that nobody reads, and as many uploads to a function that never starts.
-func testStalledStreams(t *testing.T, f stallFixture, streamsPerKind, connCount int) {
+func testStalledStreams(t *testing.T, f stallFixture, budget, streamsPerKind, connCount int) {
 	const maxMiB = 400
 	ctx, cancel := context.WithCancel(t.Context())
 	var streams sync.WaitGroup
@@ -252,28 +263,43 @@ func testStalledStreams(t *testing.T, f stallFixture, streamsPerKind, connCount 
 			refusedCount.Add(1)
 		})
 	}
-	excess := 2*streamsPerKind - stalledStreamCapacity
+	var evictedCount int
 	var slowestCall time.Duration
-	f.awaitCounts(stalledStreamCapacity, excess, func() {
-		start := time.Now()
-		f.echo(modestCaller)
-		slowestCall = max(slowestCall, time.Since(start))
-	})
+	awaitFullBudget := func(feedCount int) {
+		f.Eventually(40*time.Second, "each stream to stall or be evicted", func() error {
+			start := time.Now()
+			f.echo(modestCaller)
+			slowestCall = max(slowestCall, time.Since(start))
+			refused := int(refusedCount.Load())
+			var got int
+			got, evictedCount = f.counts()
+			want := (streamsPerKind-refused)*stalledUploadCost + (feedCount-(evictedCount-refused))*stalledResponseCost
+			if got != want || got > budget || got <= budget-stalledUploadCost {
+				return fmt.Errorf("%d of %d bytes are stalled, and the open streams hold %d", got, budget, want)
+			}
+			return nil
+		})
+	}
+	awaitFullBudget(streamsPerKind)
 	t.Logf("the slowest call of another caller took %v", slowestCall)
 
-	// The newest stream of all displaces one of a larger user, and can be resumed.
-	feed, err := f.post(ctx, modestCaller, "app/feed", "application/grpc", strings.NewReader("x"))
-	if err != nil {
-		t.Fatal(err)
+	// The newest streams of all displace those of a larger user, and can be resumed.
+	modestFeeds := make([]io.ReadCloser, stalledUploadCost/stalledResponseCost+1)
+	for i := range modestFeeds {
+		resp, err := f.post(ctx, modestCaller, "app/feed", "application/grpc", strings.NewReader("x"))
+		harness.Must(t, err)
+		modestFeeds[i] = resp.Body
 	}
-	f.awaitCounts(stalledStreamCapacity, excess+1, func() { f.echo(modestCaller) })
-	if _, err := io.CopyN(io.Discard, feed.Body, 4<<20); err != nil {
-		t.Errorf("the stream of the modest caller: %v", err)
+	awaitFullBudget(streamsPerKind + len(modestFeeds))
+	for _, feed := range modestFeeds {
+		if _, err := io.CopyN(io.Discard, feed, 4<<20); err != nil {
+			t.Errorf("a stream of the modest caller: %v", err)
+		}
+		_ = feed.Close()
 	}
-	_ = feed.Body.Close()
 	peak := f.peakMiB()
 	t.Logf("%d streams offered, %d evicted, %d of them uploads with 503; peak memory %d MiB",
-		2*streamsPerKind, excess+1, refusedCount.Load(), peak)
+		2*streamsPerKind, evictedCount, refusedCount.Load(), peak)
 	if peak >= maxMiB && !edgeHasRaceDetector() {
 		t.Errorf("the edge used %d MiB, want less than %d", peak, maxMiB)
 	}
@@ -286,8 +312,8 @@ func testStalledStreams(t *testing.T, f stallFixture, streamsPerKind, connCount 
 		}
 	}
 	f.Eventually(20*time.Second, "the evicted streams to end", func() error {
-		if ended := resetCount + refusedCount.Load(); ended < int64(excess+1) {
-			return fmt.Errorf("%d of %d have ended", ended, excess+1)
+		if ended := resetCount + refusedCount.Load(); ended < int64(evictedCount) {
+			return fmt.Errorf("%d of %d have ended", ended, evictedCount)
 		}
 		return nil
 	})
@@ -312,7 +338,7 @@ func TestQuietStreamsDoNotCountAsStalled(t *testing.T) {
 			body, bodyWriter := io.Pipe()
 			defer bodyWriter.Close()
 			resp, err := f.post(t.Context(), conn, "app/echo", "application/grpc", body)
-			if err != nil || resp.StatusCode != http.StatusOK {
+			if err != nil || resp.Header.Get("Grpc-Status") != "" {
 				t.Fatalf("stream %d: %v, %v", len(streams), resp, err)
 			}
 			streams = append(streams, stream{resp.Body, bodyWriter})
@@ -330,4 +356,42 @@ func TestQuietStreamsDoNotCountAsStalled(t *testing.T) {
 		}
 	}
 	t.Logf("%d quiet streams; peak memory %d MiB", streamCount, f.peakMiB())
+}
+
+func TestSlowGRPCReadersKeepTheirStreams(t *testing.T) {
+	const streamCount, streamsPerConn, bytesPerSecond = 500, 25, 2000
+	seconds := 2
+	if os.Getenv("SLIMFAAS_FULL") == "1" {
+		seconds = 600
+	}
+	const restBytes = 256 << 10 // more than the caller and the edge buffer, so the streams are stalled throughout
+	path := fmt.Sprint("app/list?bytes=", seconds*bytesPerSecond+restBytes)
+	f := startStallFixture(t)
+	var responses []*http.Response
+	for range streamCount / streamsPerConn {
+		conn := f.connect("127.0.0.66")
+		for range streamsPerConn {
+			resp, err := f.post(t.Context(), conn, path, "application/grpc", strings.NewReader("x"))
+			harness.Must(t, err)
+			defer resp.Body.Close()
+			responses = append(responses, resp)
+		}
+	}
+	f.awaitStalled(streamCount * stalledResponseCost)
+	ticks := time.Tick(time.Second)
+	for second := range seconds {
+		<-ticks
+		for i, resp := range responses {
+			if _, err := io.CopyN(io.Discard, resp.Body, bytesPerSecond); err != nil {
+				t.Fatalf("stream %d after %d s: %v, %v", i, second, resp.Trailer, err)
+			}
+		}
+	}
+	for i, resp := range responses {
+		if n, err := io.Copy(io.Discard, resp.Body); n != restBytes || resp.Trailer.Get("Grpc-Status") != "0" {
+			t.Fatalf("stream %d ended after %d of its last %d bytes: %v, %v", i, n, restBytes, resp.Trailer, err)
+		}
+	}
+	f.awaitStalled(0)
+	t.Logf("%d streams were read for %d s; peak memory %d MiB", streamCount, seconds, f.peakMiB())
 }

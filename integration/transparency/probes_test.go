@@ -220,7 +220,7 @@ func frozenReplica(s *scenario, d int) {
 
 // stalledReaders makes a crowd of unread responses that take that much of the budget for stalled streams.
 func stalledReaders(s *scenario, size int) {
-	const costPerStream = 512 << 10
+	const costPerStream = 160 << 10
 	s.Down = bodyOf(windowBulkBytes)
 	s.Down.ReadPause = callerIdleTimeout * 2 / 3
 	s.spacing = time.Millisecond

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -13,6 +14,7 @@ func (a *API) dispatchWithinStallBudget(w http.ResponseWriter, r *http.Request, 
 	r, stream := a.StallBudget.Open(w, r)
 	defer stream.Close()
 	info.stallStream = stream
+	info.writer.ResponseWriter = &progressWriter{info.writer.ResponseWriter, stream}
 	defer func() {
 		if !stream.IsEvicted() || info.writer.Status != 0 {
 			return
@@ -31,3 +33,24 @@ func (a *API) dispatchWithinStallBudget(w http.ResponseWriter, r *http.Request, 
 	}()
 	a.dispatch(w, r, info)
 }
+
+// progressWriter tells a stream about its response, which decides its place in the order of eviction.
+type progressWriter struct {
+	http.ResponseWriter
+	stream *stall.Stream
+}
+
+func (w *progressWriter) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		w.stream.RecordResponse()
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *progressWriter) Write(p []byte) (int, error) {
+	w.stream.RecordResponse()
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *progressWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

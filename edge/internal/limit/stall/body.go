@@ -86,6 +86,7 @@ func (b *watchedBody) Read(p []byte) (n int, err error) {
 		b.copyTrailers = nil
 	}
 	b.isReading = false
+	b.stream.recordProgress()
 	b.updateMeter(n)
 	b.restartTimer()
 	return n, err

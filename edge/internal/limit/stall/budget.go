@@ -2,8 +2,8 @@
 //
 // HTTP/2 lets a peer send one flow-control window of data on each stream without waiting, and net/http buffers
 // that data until it is read. A stream is stalled while such data waits and nobody reads it: an upload during a
-// cold start, or a gRPC response whose caller has stopped reading. Each stalled stream counts as one window
-// against the edge's Budget. Streams that flow or are quiet count as nothing. A Meter bounds the data that
+// cold start, or a gRPC response whose caller is slower than the replica. Each stalled stream counts against the
+// edge's Budget with the memory that it holds. Other streams count as nothing. A Meter bounds the data that
 // arrives before its stream is known to be stalled, and admission the number of connections with such streams.
 package stall
 
@@ -21,18 +21,18 @@ const (
 	// per round trip, which is 5 MiB/s at 100 ms. It is the largest power of two at which the default budget
 	// holds all 250 streams of a connection.
 	RequestWindow = 512 << 10
-	// ResponseWindow is the flow-control window of a replica's gRPC response. Replicas are near, so it can be
-	// smaller.
-	ResponseWindow = 128 << 10
-	// streamCost is what a stalled stream counts as in either direction. For a response, the difference from its
-	// window covers the buffers and goroutines of the two connections.
-	streamCost = RequestWindow
+	// ResponseWindow is the flow-control window of a replica's gRPC response. Replicas are near, so the protocol's
+	// default is enough.
+	ResponseWindow = 64 << 10
+	// responseCost is what a stalled gRPC response holds: its window, what the probe has read ahead, the proxy's copy
+	// buffer of 32 KiB, and 48 KiB for the stacks and the state of its two streams.
+	responseCost = ResponseWindow + minStalledBytes + (32+48)<<10
 	// warnInterval is the minimum time between warnings about evicted streams.
 	warnInterval = time.Minute
 )
 
-// Budget limits the total of the windows of stalled streams. When the total exceeds the limit, it evicts the
-// newest stalled streams of the caller that uses the most. It is safe for concurrent use.
+// Budget limits the memory of stalled streams. When the total exceeds the limit, it evicts stalled streams of the
+// caller that holds the most, in the order of evictsBefore. It is safe for concurrent use.
 type Budget struct {
 	maxBytes     int64
 	log          *slog.Logger
@@ -81,7 +81,7 @@ func (b *Budget) setCharge(s *Stream, c charge) {
 	b.bytesByCaller[c.caller] += c.bytes
 	b.totalBytes += c.bytes
 	for b.totalBytes > b.maxBytes {
-		victim := b.newestOfLargestUser()
+		victim := b.nextVictim()
 		b.warnAtMostOncePerInterval(b.charges[victim].caller)
 		b.removeCharge(victim)
 		b.evictedCount++
@@ -104,25 +104,39 @@ func (b *Budget) removeCharge(s *Stream) {
 	}
 }
 
-// newestOfLargestUser returns the stream to evict next. b.mu must be held.
-func (b *Budget) newestOfLargestUser() *Stream {
-	var newest *Stream
+// nextVictim returns the stream to evict next. b.mu must be held.
+func (b *Budget) nextVictim() *Stream {
+	var victim *Stream
 	var largestUse int64
 	for s, c := range b.charges {
 		use := b.bytesByCaller[c.caller]
-		if use > largestUse || (use == largestUse && s.sequence > newest.sequence) {
-			newest = s
+		if use > largestUse || (use == largestUse && evictsBefore(s, victim)) {
+			victim = s
 			largestUse = use
 		}
 	}
-	return newest
+	return victim
+}
+
+// evictsBefore orders the stalled streams of a caller. Those that can still be refused with a status go first, from
+// the newest. Those that must be reset follow, from the one that has stood still longest.
+func evictsBefore(a, b *Stream) bool {
+	canRefuse := !a.hasResponded.Load()
+	switch {
+	case canRefuse == b.hasResponded.Load(): // only one of them can be refused
+		return canRefuse
+	case canRefuse:
+		return a.sequence > b.sequence
+	default:
+		return a.lastProgressAt.Load() < b.lastProgressAt.Load()
+	}
 }
 
 // warnAtMostOncePerInterval logs that a stream of caller is evicted. b.mu must be held.
 func (b *Budget) warnAtMostOncePerInterval(caller quota.Caller) {
 	if now := time.Now(); now.Sub(b.lastWarningAt) >= warnInterval {
 		b.lastWarningAt = now
-		b.log.Warn("too many stalled HTTP/2 streams; ending the newest ones of the caller that has the most; "+
+		b.log.Warn("too many stalled HTTP/2 streams; ending some of the caller that holds the most; "+
 			"to allow more, raise EDGE_MAX_STALLED_BYTES", "caller", caller.Name(), "limit", b.maxBytes)
 	}
 }

@@ -3,6 +3,7 @@ package stall_test
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,6 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
+const responseCost = 160 << 10
+
 type endlessBody struct{}
 
 func (endlessBody) Read(p []byte) (int, error) { return len(p), nil }
@@ -26,7 +29,7 @@ func h2c() *http.Protocols {
 }
 
 // startEdge starts an edge in front of a gRPC server with Go's default windows, which one unread request uses up.
-func startEdge(t *testing.T) *edgetest.Edge {
+func startEdge(t *testing.T, budgetBytes int64) *edgetest.Edge {
 	app := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
 		switch r.URL.Path {
@@ -36,13 +39,16 @@ func startEdge(t *testing.T) *edgetest.Edge {
 			_, _ = io.Copy(w, endlessBody{})
 		default:
 			_, _ = io.Copy(w, r.Body)
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
 		}
 	}))
 	app.Config.Protocols = h2c()
 	app.Start()
 	t.Cleanup(app.Close)
-	return edgetest.Start(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.MaxBodyBytes = 1 << 30 }},
-		app.Listener.Addr().String())
+	return edgetest.Start(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.MaxBodyBytes = 1 << 30
+		o.StallBudget = stall.NewBudget(budgetBytes, slog.New(slog.DiscardHandler))
+	}}, app.Listener.Addr().String())
 }
 
 func connect(t *testing.T, edge *edgetest.Edge) *http.ClientConn {
@@ -61,11 +67,11 @@ func call(ctx context.Context, conn *http.ClientConn, path string, body io.Reade
 	return conn.RoundTrip(r)
 }
 
-func awaitStalled(t *testing.T, edge *edgetest.Edge, streamCount int64) {
+func awaitStalled(t *testing.T, edge *edgetest.Edge, wantBytes int64) {
 	t.Helper()
 	testkit.Eventually(t, 20*time.Second, "the streams to stall", func() bool {
 		stalledBytes, _ := edge.API.StallBudget.Stats()
-		return stalledBytes == streamCount*stall.RequestWindow
+		return stalledBytes == wantBytes
 	})
 }
 
@@ -79,31 +85,58 @@ func checkEcho(t *testing.T, conn *http.ClientConn) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if got, err := io.ReadAll(resp.Body); err != nil || string(got) != sent {
-		t.Errorf("got %d bytes, %v", len(got), err)
+	got, err := io.ReadAll(resp.Body)
+	if err != nil || string(got) != sent || resp.Trailer.Get("Grpc-Status") != "0" {
+		t.Errorf("got %d bytes, %v, %v, %v", len(got), resp.Header, resp.Trailer, err)
 	}
 }
 
 func TestUnreadResponsesBlockNoOtherStream(t *testing.T) {
 	t.Parallel()
-	edge := startEdge(t)
+	edge := startEdge(t, 128<<20)
 	conn := connect(t, edge)
-	const streamCount = 8
+	const streamCount = 80 // their windows exceed 4 MiB
 	for range streamCount {
 		if _, err := call(t.Context(), conn, "/feed", strings.NewReader("x")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	awaitStalled(t, edge, streamCount)
+	awaitStalled(t, edge, streamCount*responseCost)
 	checkEcho(t, conn)
 }
 
 func TestUnreadRequestBlocksNoOtherCaller(t *testing.T) {
 	t.Parallel()
-	edge := startEdge(t)
+	edge := startEdge(t, 128<<20)
 	conn := connect(t, edge)
 	checkEcho(t, conn) // leaves a connection to the replica that both callers could use
 	go func() { _, _ = call(t.Context(), conn, "/unread", endlessBody{}) }()
-	awaitStalled(t, edge, 1)
+	awaitStalled(t, edge, stall.RequestWindow)
 	checkEcho(t, connect(t, edge))
+}
+
+func TestCallIsRefusedBeforeNewerResponseIsReset(t *testing.T) {
+	t.Parallel()
+	edge := startEdge(t, stall.RequestWindow)
+	conn := connect(t, edge)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Deadline)
+	defer cancel()
+	refusals := make(chan *http.Response, 1)
+	go func() {
+		resp, _ := call(ctx, conn, "/unread", endlessBody{})
+		refusals <- resp
+	}()
+	awaitStalled(t, edge, stall.RequestWindow)
+	feed, err := call(ctx, connect(t, edge), "/feed", strings.NewReader("x"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer feed.Body.Close()
+	if resp := <-refusals; resp == nil || resp.Header.Get("Grpc-Status") != "14" ||
+		!strings.Contains(resp.Header.Get("Grpc-Message"), "EDGE_MAX_STALLED_BYTES") {
+		t.Errorf("the call without a response got %v", resp)
+	}
+	if _, err := io.CopyN(io.Discard, feed.Body, 1<<20); err != nil {
+		t.Errorf("the response: %v", err)
+	}
 }

@@ -21,7 +21,7 @@ type meteredUpload struct {
 func startUpload(t *testing.T, b *Budget) *meteredUpload {
 	u := &meteredUpload{frames: make(chan struct{}, RequestWindow/frameBytes-1), closed: make(chan struct{})}
 	meter := b.newMeter(endlessSocket{})
-	u.body = watch(&Stream{budget: b}, u, meter, streamCost, nil)
+	u.body = watch(&Stream{budget: b}, u, meter, RequestWindow, nil)
 	t.Cleanup(func() { _ = u.body.Close() })
 	go func() {
 		for frame := make([]byte, frameBytes); ; {
@@ -95,7 +95,7 @@ func TestBytesThatNoBodyGetsPauseForOnePeriod(t *testing.T) {
 			t.Errorf("without a body: waited for %v", time.Since(start))
 		}
 		source, _ := io.Pipe()
-		defer watch(&Stream{budget: b}, source, meter, streamCost, nil).Close()
+		defer watch(&Stream{budget: b}, source, meter, RequestWindow, nil).Close()
 		if _, _ = io.CopyN(io.Discard, meter, maxIntakeBytes*3/2); time.Since(start) != intakePeriod {
 			t.Errorf("with a quiet body: waited for %v", time.Since(start))
 		}

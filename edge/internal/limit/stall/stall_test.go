@@ -18,7 +18,7 @@ import (
 )
 
 func newTestBudget(streamCount int64) *Budget {
-	return NewBudget(streamCount*streamCost, slog.New(slog.DiscardHandler))
+	return NewBudget(streamCount*RequestWindow, slog.New(slog.DiscardHandler))
 }
 
 // openUpload opens a stream whose caller has sent data and then waits.
@@ -49,8 +49,8 @@ func TestOnlyWaitingDataCounts(t *testing.T) {
 		contentLength, want int64
 	}{
 		"quiet":          {"a message", -1, 0},
-		"unknown length": {largeBody, -1, streamCost},
-		"long":           {largeBody, 1 << 30, streamCost},
+		"unknown length": {largeBody, -1, RequestWindow},
+		"long":           {largeBody, 1 << 30, RequestWindow},
 		"short":          {largeBody, int64(len(largeBody)), int64(len(largeBody))},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -81,7 +81,7 @@ func TestStreamCanStallAgainAndCloseReleasesIt(t *testing.T) {
 			if got, _ := b.Stats(); got != 0 {
 				t.Errorf("after a read: %d bytes", got)
 			}
-			if got := stalledBytesAfterDelay(b); got != streamCost {
+			if got := stalledBytesAfterDelay(b); got != RequestWindow {
 				t.Errorf("after a pause: %d bytes", got)
 			}
 		}
@@ -109,6 +109,42 @@ func TestEvictsNewestStreamOfLargestUser(t *testing.T) {
 		}
 		if _, count := b.Stats(); count != 3 || !slices.Equal(evicted, []int{2, 3, 4}) {
 			t.Errorf("evicted %d streams: %v", count, evicted)
+		}
+	})
+}
+
+// openDownload opens a gRPC call whose replica sends without end.
+func openDownload(t *testing.T, b *Budget, caller string) (io.Reader, *Stream) {
+	r, s := b.Open(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil))
+	s.SetCaller(quota.CallerOf(caller, netip.Addr{}))
+	t.Cleanup(s.Close)
+	resp := WatchResponse(r.Context(), &http.Response{Body: io.NopCloser(endlessSocket{})}, nil)
+	s.RecordResponse()
+	stalledBytesAfterDelay(b)
+	return resp.Body, s
+}
+
+func TestEvictsRefusableStreamsAndThenTheLongestStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(7*responseCost, slog.New(slog.DiscardHandler))
+		streams := map[string]*Stream{}
+		var slowBody io.Reader
+		_, streams["other's download"] = openDownload(t, b, "b")
+		slowBody, streams["slow"] = openDownload(t, b, "a")
+		_, streams["abandoned first"] = openDownload(t, b, "a")
+		_, streams["upload"] = openUpload(t, b, "a", largeBody, responseCost)
+		_, streams["abandoned second"] = openDownload(t, b, "a")
+		_, streams["other's upload"] = openUpload(t, b, "b", largeBody, responseCost)
+		_, streams["abandoned third"] = openDownload(t, b, "a")
+		for _, want := range []string{"upload", "abandoned first", "abandoned second", "abandoned third"} {
+			_, _ = io.CopyN(io.Discard, slowBody, 1)
+			_, streams["successor of "+want] = openDownload(t, b, "a")
+			for name, s := range streams {
+				if s.IsEvicted() != (name == want) {
+					t.Fatalf("%q is evicted: %t; want only %q", name, s.IsEvicted(), want)
+				}
+			}
+			delete(streams, want)
 		}
 	})
 }

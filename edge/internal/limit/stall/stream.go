@@ -5,11 +5,11 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -20,12 +20,15 @@ var errEvicted = errors.New("too many stalled HTTP/2 streams")
 
 // Stream is one HTTP/2 request with its response. Evicting it cancels its context and closes its bodies.
 type Stream struct {
-	budget    *Budget
-	sequence  uint64 // higher for newer streams
-	cancel    context.CancelCauseFunc
-	writer    http.ResponseWriter // must not be used after Close
-	trial     *trial              // of its connection, or nil
-	isEvicted atomic.Bool
+	budget   *Budget
+	sequence uint64 // higher for newer streams
+	cancel   context.CancelCauseFunc
+	writer   http.ResponseWriter // must not be used after Close
+	trial    *trial              // of its connection, or nil
+
+	isEvicted      atomic.Bool
+	hasResponded   atomic.Bool
+	lastProgressAt atomic.Int64 // Unix nanoseconds
 
 	mu                sync.Mutex // guards all below, and the isStalled of both bodies
 	caller            quota.Caller
@@ -41,7 +44,7 @@ func MayStall(r *http.Request) bool {
 	if r.ProtoMajor != 2 {
 		return false
 	}
-	return bodyMayStall(r.ContentLength) || strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
+	return bodyMayStall(r.ContentLength) || grpcwire.HasContentType(r.Header)
 }
 
 // bodyMayStall reports whether a body of this length, or -1 if unknown, can count as stalled.
@@ -65,7 +68,7 @@ func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *S
 	if !bodyMayStall(r.ContentLength) {
 		return watched, s
 	}
-	cost := int64(streamCost)
+	cost := int64(RequestWindow)
 	if r.ContentLength >= 0 {
 		cost = min(cost, r.ContentLength)
 	}
@@ -86,7 +89,7 @@ func WatchResponse(ctx context.Context, resp *http.Response, meter *Meter) *http
 	watched.Trailer = resp.Trailer.Clone()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.response = watch(s, resp.Body, meter, streamCost, func() { watched.Trailer = resp.Trailer })
+	s.response = watch(s, resp.Body, meter, responseCost, func() { watched.Trailer = resp.Trailer })
 	watched.Body = s.response
 	return &watched
 }
@@ -100,6 +103,15 @@ func (s *Stream) SetCaller(caller quota.Caller) {
 		s.updateCharge()
 	}
 }
+
+// RecordResponse notes that a part of the response is being sent, so that the stream can no longer be refused with a
+// status.
+func (s *Stream) RecordResponse() {
+	s.recordProgress()
+	s.hasResponded.Store(true)
+}
+
+func (s *Stream) recordProgress() { s.lastProgressAt.Store(time.Now().UnixNano()) }
 
 // IsEvicted reports whether the stream was ended to stay within the budget.
 func (s *Stream) IsEvicted() bool { return s.isEvicted.Load() }
@@ -125,8 +137,8 @@ func (s *Stream) setStalled(body *watchedBody, isStalled bool) {
 	s.updateCharge()
 }
 
-// updateCharge tells the budget what the stream costs now. A stream that is stalled both ways counts once. s.mu must
-// be held.
+// updateCharge tells the budget what the stream costs now. A stream that is stalled both ways counts once, so that
+// the default budget holds all streams of a connection. s.mu must be held.
 func (s *Stream) updateCharge() {
 	c := charge{caller: s.caller}
 	for _, b := range [...]*watchedBody{s.request, s.response} {

@@ -14,7 +14,8 @@ const (
 	// net/http applies the same number to a server that announces no limit.
 	maxStreamsPerConn = 1000
 	// connWindow is the flow-control window of a connection to a replica. It exceeds the windows of all its streams
-	// together, so a response that nobody reads never blocks another.
+	// together, so a response that nobody reads never blocks another. net/http documents a maximum of 4 MiB for this
+	// window, also in servers, but does not enforce it. TestUnreadResponsesBlockNoOtherStream exceeds that much.
 	connWindow = (maxStreamsPerConn + 1) * stall.ResponseWindow
 	// maxFrameBytes is the size of the largest HTTP/2 frame in either direction. It is the protocol's default.
 	maxFrameBytes = 16 << 10
