@@ -154,8 +154,10 @@ func (b *watchedBody) updateMeter(readBytes int) {
 		}
 	case errors.Is(b.err, io.EOF):
 		b.meter.add(-int64(readBytes), -1)
-	default: // up to a window of its data now counts as stalled, or is discarded
-		b.meter.add(-b.cost, -1)
+	default:
+		// Its data now counts as stalled, or is discarded. Err towards too much, because a needless pause delays the
+		// probes of the connection's other streams.
+		b.meter.add(-RequestWindow, -1)
 	}
 }
 
