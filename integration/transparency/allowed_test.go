@@ -134,7 +134,7 @@ var allowances = []allowance{
 		protection: "slow upload", outcomes: `408 complete|DeadlineExceeded cut`,
 	},
 	{
-		difference: "A response is cut if its caller reads nothing for `SlimFaas/CallerIdleTimeout`.",
+		difference: "A response is cut if its caller accepts no data for `SlimFaas/CallerIdleTimeout`. By default, gRPC responses are exempt.",
 		reason:     "A slow caller would keep the function awake and occupy its workers.",
 		protection: "slow reader", outcomes: `200 cut`,
 	},
@@ -194,8 +194,8 @@ var allowances = []allowance{
 		protection: "capacity", outcomes: `(200|101) complete, 503 complete`,
 	},
 	{
-		difference: "HTTP/2 streams that nobody reads get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](limits.md#stalled-http2-streams).",
-		reason:     "Each holds up to 512 KiB of the edge's memory.",
+		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](limits.md#stalled-http2-streams).",
+		reason:     "An upload holds up to 512 KiB of the edge's memory, and a gRPC response 160 KiB.",
 		protection: "stalled streams", outcomes: `\w+ cut, OK complete|OK complete, \w+ cut`,
 	},
 	{

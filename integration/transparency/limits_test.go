@@ -144,6 +144,7 @@ var limits = map[string]limit{
 	// HTTP/2 streams that nobody reads.
 	"stall.RequestWindow":    {probe: unreadBodies, engines: onlyHTTP2},
 	"stall.ResponseWindow":   {probe: overGRPC(unreadBodies)},
+	"stall.responseCost":     {probe: overGRPC(unreadBodies)},
 	"stall.minStalledBytes":  {probe: unreadBodies, engines: onlyHTTP2},
 	"stall.allowanceBytes":   {probe: unreadBodies, engines: onlyHTTP2},
 	"stall.minProbeBytes":    {probe: unreadBodies, engines: onlyHTTP2},
@@ -167,6 +168,7 @@ var limits = map[string]limit{
 		probe: annotated(overGRPC(pausedUpload), "SlimFaas/CallerIdleTimeout: "+explicitTimeout.String()), timeout: explicitTimeout,
 		protection: "slow upload", isSingle: true,
 	},
+	"EDGE_CALLER_IDLE_TIMEOUT,grpc-reader": {probe: overGRPC(pausedReader), isSingle: true},
 
 	// A replica that must stop, and an edge that shuts down. See also stopScenarios.
 	"replica.defaultSilenceTimeout": {probe: silenceDuringPause, protection: "standing connection"},
@@ -192,7 +194,7 @@ var notLimits = map[string]string{
 		upstream.frameTypeSettings upstream.settingBytes upstream.settingMaxFrameSize
 		upstream.settingMaxConcurrentStreams eventloop.noTimeout call.tokenLength http1.eachByte http1.maxDigits
 		upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes serve.recordHeaderBytes
-		serve.lastPackets proxy.minimalSize stall.streamCost deadpeer.tcpRTOMaxMS upstream.codeRefusedStream`,
+		serve.lastPackets proxy.minimalSize deadpeer.tcpRTOMaxMS upstream.codeRefusedStream`,
 	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
 		eventloop.onePacketBytes wake.reportedReadyPollInterval
 		serve.exhaustionLogInterval wake.minWakeBackoff wake.explicitWakeTimeout wake.retryMargin wake.probeInterval
