@@ -254,7 +254,7 @@ sections:
         description: The largest request body of a sync call. It can also lower the limit for async calls, but not raise it.
       - name: SlimFaas/CallerIdleTimeout
         type: duration
-        unset: the edge's limit of 60 seconds
+        unset: the edge's limit of 60 seconds, or none for gRPC
         example: 10m
         description: >-
           How long a caller may stall while it sends the request body or reads the response. `0` means no limit. An upload

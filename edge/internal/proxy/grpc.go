@@ -78,7 +78,7 @@ func (f *Forwarder) newGRPCBody(x *exchange) *replayBody {
 	if x.body == nil {
 		return newReplayBody(http.NoBody, func() {})
 	}
-	if !f.CallerIdleTimeoutIsExplicit && x.lease.Function.Spec().CallerIdleTimeout == 0 {
+	if !f.hasExplicitIdleTimeout(x) {
 		x.bodyRateGuard.idleTimeout = 0
 	}
 	reader := x.newBodyReader(x.body)
