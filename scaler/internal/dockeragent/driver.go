@@ -77,6 +77,7 @@ type Driver struct {
 	workloadByName      map[string]*workload // by function name
 	refreshLocks        map[string]*refreshLock
 	services            map[string]*serviceContainer // by container ID
+	cachedGraph         *serviceGraph                // nil if it is outdated
 	ambiguousNames      []wire.LocalAmbiguousName    // among the services
 	execs               map[string]execSession       // by exec ID
 	restoredStopCauses  map[string]plan.StopCause    // why containers had stopped, by ID, as loaded from the state file
@@ -145,11 +146,7 @@ func New(o Options) (*Driver, error) {
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		from := workloadKey{project: labels[composeProject]}
-		if _, isExplicit := labels[job.AnnotationDependsOn]; isExplicit || labels[composeDependsOn] == "" {
-			return d.preferProject(from, dependsOn)
-		}
-		return d.composeDependencies(from, labels[composeDependsOn])
+		return d.serviceGraph().dependenciesOfTask(labels, dependsOn)
 	}
 	return d, nil
 }
@@ -403,5 +400,5 @@ func (d *Driver) removeWorkload(w *workload) {
 	delete(d.workloads, w.workloadKey)
 	d.recordGone(w.service())
 	d.unpublish(w)
-	d.republishProject(w.project)
+	d.republishAll()
 }

@@ -456,7 +456,7 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 	recorder.WaitForWorkload(t, "shop", "to have no dependency while the database does not exist", dependsOn(""))
 	id := env.createFunction("database", withComposeService("db", map[string]string{}), nil)
 	recorder.WaitForWorkload(t, "shop", "to depend on the database", dependsOn("database"))
-	recorder.WaitForWorkload(t, "own", "to keep its explicit SlimFaas/DependsOn", dependsOn("shop"))
+	recorder.WaitForWorkload(t, "own", "to add depends_on to its label", dependsOn("shop,database"))
 	must[client.ContainerRemoveResult](t)(
 		env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
 	recorder.WaitForWorkload(t, "shop", "to depend on nothing again", dependsOn(""))

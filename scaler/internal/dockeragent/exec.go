@@ -137,11 +137,12 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 // oneOffDependsOn reports whether a container of `docker compose run` names w in depends_on or SlimFaas/DependsOn.
 // The caller holds d.mu.
 func (d *Driver) oneOffDependsOn(oneOff *containerInfo, w *workload) bool {
-	from := workloadKey{project: oneOff.project}
-	dependencies := d.composeDependencies(from, oneOff.labels[composeDependsOn])
+	var spec function.Specification
 	if oneOff.namespace == d.opts.Namespace {
-		spec, _ := function.Parse(oneOff.functionName, oneOff.annotations())
-		dependencies = append(dependencies, d.preferProject(from, spec.DependsOn)...)
+		spec, _ = function.Parse(oneOff.functionName, oneOff.annotations())
 	}
+	// Compose has started what depends_on names, even if the label is empty.
+	labels := map[string]string{composeProject: oneOff.project, composeDependsOn: oneOff.labels[composeDependsOn]}
+	dependencies := d.serviceGraph().dependenciesOfTask(labels, spec.DependsOn)
 	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.names[w.service()].Alias())
 }

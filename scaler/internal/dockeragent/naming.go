@@ -31,7 +31,7 @@ func (d *Driver) nameInitialWorkloads() {
 // applyNames saves d.names, and then publishes the workloads whose names have changed. The caller holds d.mu.
 func (d *Driver) applyNames() {
 	d.saveNames()
-	changedProjects := map[string]bool{}
+	hasChanged := false
 	for _, w := range d.workloads {
 		entry := d.names[w.service()]
 		if w.role == entry.Role {
@@ -43,13 +43,13 @@ func (d *Driver) applyNames() {
 		w.role = entry.Role
 		w.functionName = entry.FunctionName()
 		d.workloadByName[w.functionName] = w
-		changedProjects[w.project] = true
+		hasChanged = true
 		if w.role == names.Duplicate {
 			d.opts.Log.Info("short name belongs to another project", "fn", w.functionName, "name", w.name)
 		}
 	}
-	for project := range changedProjects {
-		d.republishProject(project)
+	if hasChanged {
+		d.republishAll()
 	}
 }
 

@@ -2,7 +2,6 @@ package dockeragent
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
@@ -85,27 +84,20 @@ func (d *Driver) noScaleDownReason(w *workload) string {
 	return ""
 }
 
-// hasDependentFunction reports whether another function depends on w. The caller holds d.mu.
+// hasDependentFunction reports whether another function wakes w: one that depends on it, or a reachable member of its
+// wake group. The caller holds d.mu.
 func (d *Driver) hasDependentFunction(w *workload) bool {
-	alias := d.names[w.service()].Alias()
-	for _, other := range d.workloads {
-		primary := other.primaryContainer()
-		if other == w || primary == nil {
-			continue
-		}
-		mayNameIt := strings.Contains(primary.labels[function.AnnotationDependsOn], w.name)
-		if other.project != w.project && !mayNameIt && !primary.borrowsNetwork() {
-			continue // not worth parsing
-		}
-		annotations := primary.annotations()
-		d.resolveDependsOn(other, annotations)
-		d.dependOnNetworkOwner(other, annotations)
-		spec, _ := function.Parse(other.name, annotations)
-		if slices.Contains(spec.DependsOn, w.functionName) || slices.Contains(spec.DependsOn, alias) {
-			return true
+	services := d.serviceGraph().services
+	if own := services[w.functionName].Spec; own != nil && own.WakeGroup != "" {
+		for name, other := range d.workloadByName {
+			primary := other.primaryContainer()
+			spec := services[name].Spec
+			if primary != nil && primary.unreachable == "" && spec != nil && spec.WakeGroup == own.WakeGroup {
+				return true
+			}
 		}
 	}
-	return false
+	return len(d.dependentFunctions(w)) > 0
 }
 
 // reachabilityAdvice returns what to do about an unreachable function, or "" if it is fine as it is. A database must
@@ -127,13 +119,4 @@ func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string 
 	return "if it is a database or another dependency, leave it on its private network and name it in the " +
 		function.AnnotationDependsOn + " of its application; if it is an application that SlimFaas should call, give " +
 		service + ", in addition to its own, one of these networks: [" + networks + "]"
-}
-
-// republishUnreachable publishes the functions whose state depends on who depends on them. The caller holds d.mu.
-func (d *Driver) republishUnreachable() {
-	for _, w := range d.workloads {
-		if primary := w.primaryContainer(); d.hasSynced && primary != nil && primary.unreachable != "" {
-			d.publishWorkload(w)
-		}
-	}
 }

@@ -353,8 +353,7 @@ func (env *engineEnv) waitExited(name string) {
 	}
 }
 
-// A job depends on the functions among the services in its depends_on, unless SlimFaas/DependsOn overrides
-// that.
+// A job depends on the functions in its SlimFaas/DependsOn and its depends_on.
 func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	env := newEngineEnv(t)
 	serviceLabels := func(service string, extraLabels map[string]string) map[string]string {
@@ -374,7 +373,7 @@ func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
 	recorder.waitForJobDependencies(t, "report", "library")
-	recorder.waitForJobDependencies(t, "picky", "another")
+	recorder.waitForJobDependencies(t, "picky", "another", "library")
 	env.createFunction("printer", serviceLabels("paper", nil), nil) // after the job was read
 	recorder.waitForJobDependencies(t, "report", "library", "printer")
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
@@ -19,6 +18,7 @@ import (
 type serviceContainer struct {
 	name, project, service string
 	state                  container.ContainerState
+	dependsOnLabel         string
 	// dependsOn names the services that it uses without waking them. It is empty for functions, jobs and SlimFaas.
 	dependsOn []string
 	aliases   map[string][]string // by network
@@ -43,13 +43,12 @@ func newServiceContainer(info *containerInfo) *serviceContainer {
 	for name, endpoint := range info.inspected.NetworkSettings.Networks {
 		s.aliases[name] = slices.Sorted(slices.Values(endpoint.Aliases))
 	}
-	if isFunction(info.labels) || job.IsJob(info.labels) || function.IsSlimFaasImage(info.image) {
+	if function.IsSlimFaasImage(info.image) { // it may list all functions, which do not need each other
 		return s
 	}
-	for entry := range strings.SplitSeq(info.labels[composeDependsOn], ",") {
-		if service, _, _ := strings.Cut(entry, ":"); service != "" {
-			s.dependsOn = append(s.dependsOn, service)
-		}
+	s.dependsOnLabel = info.labels[composeDependsOn]
+	if !isFunction(info.labels) && !job.IsJob(info.labels) {
+		s.dependsOn, _ = parseDependsOn(s.dependsOnLabel)
 	}
 	return s
 }
@@ -96,6 +95,10 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	}
 	mayUseFunctions := len(before.dependsOn)+len(after.dependsOn) > 0 || before.oneOff != nil || after.oneOff != nil
 	affectsFunctions = before.state != after.state && mayUseFunctions
+	if before.dependsOnLabel != after.dependsOnLabel {
+		d.cachedGraph = nil
+		affectsFunctions = true
+	}
 	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
 		names := findAmbiguousNames(d.services)
 		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)

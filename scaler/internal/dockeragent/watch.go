@@ -260,12 +260,8 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 			d.reconcile(w)
 		}
 	}
-	if affectsFunctions && d.hasSynced {
-		for _, w := range d.workloads {
-			d.publishWorkload(w)
-		}
-	} else if previousWorkload != d.workloadByContainer[id] {
-		d.republishUnreachable()
+	if d.hasSynced && (affectsFunctions || previousWorkload != d.workloadByContainer[id]) {
+		d.republishAll()
 	}
 }
 
@@ -283,6 +279,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		if r := old.readiness[id]; r != nil && r.cancelProbing != nil {
 			r.cancelProbing()
 		}
+		d.cachedGraph = nil
 		delete(old.containers, id)
 		delete(old.readiness, id)
 		delete(d.workloadByContainer, id)
@@ -302,6 +299,9 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		d.workloads[w.workloadKey] = w
 	}
 	old := w.containers[id]
+	if old == nil || old.state.Name != info.state.Name || info.state.Status == plan.Removing {
+		d.cachedGraph = nil // the function may have another primary container
+	}
 	d.workloadByContainer[id], w.containers[id] = w, info
 	d.updateReadiness(w, info)
 	info.state.WasReady = w.readiness[id].wasReady

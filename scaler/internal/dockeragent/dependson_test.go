@@ -1,0 +1,55 @@
+package dockeragent
+
+import (
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// observe reports containers to a driver that shares the network proxy with the edges.
+func observe(d *Driver, containers ...*container.InspectResponse) {
+	d.hasSynced = true
+	for _, c := range containers {
+		info := newContainerInfo(c, nil, []string{"proxy"})
+		d.updateService(c.ID, info)
+		d.updateContainer(c.ID, info, true)
+	}
+	d.republishAll()
+}
+
+func TestDependsOnIsFollowedThroughAllServicesButSlimFaas(t *testing.T) {
+	t.Parallel()
+	for image, want := range map[string]string{"wiki": "db", "slimfaas/slimfaas:dev": ""} {
+		app := containerOnNetwork("wiki", "app", "proxy")
+		app.Config.Labels[composeDependsOn] = "between:service_started:false"
+		between := containerOnNetwork("wiki", "between", "proxy")
+		between.Config.Image = image
+		between.Config.Labels[composeDependsOn] = "db:service_healthy:false"
+		delete(between.Config.Labels, labelFunction)
+		d := newInertDriver(t)
+		observe(d, app, containerOnNetwork("wiki", "db", "own"), between)
+		if got := d.publishedState.Workload("app").Annotations[function.AnnotationDependsOn]; got != want {
+			t.Errorf("through %s, it depends on %q, want %q", image, got, want)
+		}
+	}
+}
+
+func TestPrivateWorkerSleepsWithReachableMemberOfItsWakeGroup(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		network, group string // of the other function
+		maySleep       bool
+	}{{"proxy", "wiki", true}, {"own", "wiki", false}, {"proxy", "shop", false}} {
+		worker := containerOnNetwork("wiki", "worker", "own")
+		worker.Config.Labels[function.AnnotationWakeGroup] = "wiki"
+		app := containerOnNetwork("wiki", "app", c.network)
+		app.Config.Labels[function.AnnotationWakeGroup] = c.group
+		d := newInertDriver(t)
+		observe(d, worker, app)
+		if reason := d.publishedState.Workload("worker").NoScaleDown; (reason == "") != c.maySleep {
+			t.Errorf("%+v: %q", c, reason)
+		}
+	}
+}
