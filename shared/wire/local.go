@@ -59,6 +59,11 @@ type LocalWorkload struct {
 	// Finished is set if the workload exited by itself and must not be restarted. It counts as ready for the
 	// workloads that depend on it.
 	Finished bool `json:"finished,omitempty"`
+	// StartsWhenCalled is set if the agent accepts a wake although the workload is Finished.
+	StartsWhenCalled bool `json:"startsWhenCalled,omitempty"`
+	// ReadyFor names the dependents that need not wait for the workload although it is not ready, because its port is
+	// probably a wrong guess. "*" stands for all functions and jobs.
+	ReadyFor []string `json:"readyFor,omitempty"`
 	// Unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	Unreachable string `json:"unreachable,omitempty"`
 	// SharesAddress is set if its replicas use another container's address. See LocalReplica.SharedHost.

@@ -224,6 +224,9 @@ func (t *leaderTerm) decisionInputs(
 		input.KeepAwakeStage = keepAwakeStage
 		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck
 		input.WaitedForDependencies = len(st.decision.DepsBlockingStart) > 0
+		input.WasUndoingUserStop = st.decision.UndoesUserStop
+		input.WasAsleep = st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0
+		input.StartsWhenCalled = fn.StartsWhenCalled
 		input.StopsByOrdinal = fn.Kind == "StatefulSet"
 		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
 			input.RequestedReplicas > 0 {

@@ -47,6 +47,9 @@ type Decision struct {
 	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
 	// or is scaled by something else.
 	Scaling *scale.Decision
+	// UndoesUserStop is true while a function that its user has stopped is about to start. The call that caused this
+	// may end first.
+	UndoesUserStop bool
 	// HeldByIdleCheck is true if replicas that would be stopped are kept until they pass their idle check.
 	HeldByIdleCheck bool
 	// DrainsBusyReplicas is true if replicas are drained even if their idle check reports work, as the autoscaler's
@@ -73,7 +76,12 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 			WhatWouldChangeIt: "SlimFaas does not change its replica count",
 		}
 	}
-	if f.ExitedSuccessfully {
+	if f.ExitedSuccessfully && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f) != causeWoken {
+		return Decision{
+			Kind: Unmanaged, Reason: "it exited successfully", WhatWouldChangeIt: "starts on the next call or wake request",
+		}
+	}
+	if f.ExitedSuccessfully && !f.StartsWhenCalled {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "it exited successfully and is not restarted",
 			WhatWouldChangeIt: "stays stopped until you start it again",
@@ -96,7 +104,7 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		dep := ev.byName[name]
 		switch {
 		case f.RequestedReplicas == 0: // f is asleep, so the dependency delays its start, not its calls
-		case dep.ReadyReplicas > 0, dep.Paused, dep.StoppedByUser && dep.RequestedReplicas == 0:
+		case dep.ReadyReplicas > 0, dep.Paused, ev.staysStopped(dep) && dep.RequestedReplicas == 0:
 		case dep.isStartOverdue(ev.now): // stop holding calls: f may work without the dependency
 		default:
 			d.DepsBlockingCalls = append(d.DepsBlockingCalls, name)
@@ -140,7 +148,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	if pinnedReplicas, ok := f.activeOverride(ev.now); ok && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) {
 		return ev.decideOverride(f, need, pinnedReplicas, startCount)
 	}
-	if f.StoppedByUser && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f) == "" {
+	if ev.staysStopped(f) && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f) == "" {
 		return Decision{
 			Replicas: f.RequestedReplicas, Reason: "it was stopped manually",
 			WhatWouldChangeIt: "starts on the next call or wake request, or when you start it",
@@ -152,6 +160,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
 		}
 		if mustRun {
+			d.UndoesUserStop = f.StoppedByUser
 			d.Replicas = startCount
 			d.Reason = ev.awakeReason(need)
 			if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
@@ -370,7 +379,7 @@ func (ev *Evaluator) NextToStart(name string) []string {
 		dep := ev.byName[candidate]
 		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 ||
 			dep.SchedulingFailure != "" || dep.Spec.Group != nil ||
-			(dep.ExitedSuccessfully || dep.StoppedByUser) && candidate != name {
+			(dep.ExitedSuccessfully || ev.staysStopped(dep)) && candidate != name {
 			continue
 		}
 		if unreadyDeps, _ := ev.unreadyDependencies(dep); len(unreadyDeps) == 0 {

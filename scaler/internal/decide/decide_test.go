@@ -526,6 +526,8 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 		t.Errorf("first %q, want db", toStart)
 	}
 	db.StoppedByUser = true
+	app.OpenCalls.WaitingForReplica = 0
+	app.Spec.ReplicasMin = 1
 	evaluator = decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	if toStart := evaluator.NextToStart("app"); len(toStart) != 0 {
 		t.Errorf("%q is started although it was stopped manually", toStart)

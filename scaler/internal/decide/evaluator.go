@@ -14,7 +14,8 @@ type Evaluator struct {
 	needs  map[string]wakeNeed
 	cycles map[string][]string // for each function on a DependsOn cycle, the cycle's members
 
-	anyPaused bool
+	anyPaused   bool
+	liftedStops map[string]bool // see liftUserStops
 }
 
 // wakeNeed is what keeps a function awake: its own work and that of the functions that depend on it.
@@ -38,6 +39,9 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 	for _, f := range functions {
 		evaluator.byName[f.Name] = f
 		evaluator.anyPaused = evaluator.anyPaused || f.Paused
+	}
+	if slices.ContainsFunc(functions, func(f *Function) bool { return f.StoppedByUser }) {
+		evaluator.liftUserStops(functions)
 	}
 	for _, f := range functions {
 		evaluator.needs[f.Name] = evaluator.ownNeed(f)
@@ -117,7 +121,7 @@ func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
 	for _, name := range ev.transitiveDependencies(f) {
 		dep := ev.byName[name]
 		pinnedReplicas, isPinned := dep.activeOverride(ev.now)
-		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) || (dep.StoppedByUser && dep.RequestedReplicas == 0)
+		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) || (ev.staysStopped(dep) && dep.RequestedReplicas == 0)
 		if isHeldAsleep || dep.isStartOverdue(ev.now) {
 			return false
 		}
@@ -282,8 +286,9 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 		case dep.HasInvalidConfig:
 			warnings = append(warnings, "DependsOn lists "+name+", which has invalid annotations and is treated as ready")
 		case dep.ExitedSuccessfully:
-		case dep.StoppedByUser && dep.RequestedReplicas == 0:
-			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, or wake it")
+		case ev.staysStopped(dep) && dep.RequestedReplicas == 0:
+			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, or wake it. "+
+				"A call that wakes this function starts it too")
 			unready = append(unready, name)
 		case dep.ReadyReplicas < ev.readyThreshold(dep):
 			unready = append(unready, name)

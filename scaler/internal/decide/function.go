@@ -38,13 +38,16 @@ type Function struct {
 	// SlimFaas then only scales to and from zero.
 	ExternalAutoscaler string
 
-	// StoppedByUser is true if the function was stopped outside SlimFaas. Only its own calls, a wake or an
-	// operator start it again; rules such as ReplicasMin do not.
+	// StoppedByUser is true if the function was stopped outside SlimFaas. Only a call, a wake or an operator
+	// starts it again; rules such as ReplicasMin do not.
 	StoppedByUser bool
+	// WasUndoingUserStop is the previous decision's UndoesUserStop.
+	WasUndoingUserStop bool
+	// WasAsleep is true if no replica was requested at the previous decision. A wake often precedes the next one.
+	WasAsleep bool
 	// ExitedSuccessfully is true if the function ended by itself without an error and should stay stopped.
-	// Its dependents treat it as ready. If the orchestrator cannot tell whether it is a one-off task or a
-	// server, a call to it starts it again.
-	ExitedSuccessfully bool
+	// Its dependents treat it as ready. With StartsWhenCalled, its own calls and wakes start it again.
+	ExitedSuccessfully, StartsWhenCalled bool
 
 	RequestedReplicas int // replicas asked of the orchestrator
 	ReadyReplicas     int

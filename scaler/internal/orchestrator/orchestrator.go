@@ -99,6 +99,8 @@ type Workload struct {
 	// RanToCompletion means that the workload ran to completion. It counts as ready for its dependents and is never
 	// started.
 	RanToCompletion bool
+	// StartsWhenCalled means that its own calls and wakes start it although it RanToCompletion.
+	StartsWhenCalled bool
 	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
 	// unspecified.
 	StartTimeout time.Duration

@@ -84,9 +84,10 @@ type refusal struct {
 	at  time.Time
 }
 
-// isCancelledByUserStop reports whether the user stopped the function after the wake, which cancels the wake.
+// isCancelledByUserStop reports whether the user stopped the function after the wake, or it has exited
+// successfully since. Either cancels the wake.
 func (w *pendingWake) isCancelledByUserStop(f *workload.Function, now time.Time) bool {
-	return w.wasAwake && !w.inFlight && f.DesiredReplicas == 0 && f.StoppedByUser &&
+	return w.wasAwake && !w.inFlight && f.DesiredReplicas == 0 && (f.StoppedByUser || f.RanToCompletion) &&
 		now.Sub(w.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
