@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -319,7 +320,8 @@ func (a *App) isFunctionReady(name string) bool {
 	if !known {
 		return !a.workloads.IsDisconnected(name)
 	}
-	return function.RanToCompletion || (function.ReadyReplicas() > 0 && !a.controller.HoldsBackJobs(name))
+	isReady := function.ReadyReplicas() > 0 || slices.Contains(function.ReadyFor, "*")
+	return function.RanToCompletion || (isReady && !a.controller.HoldsBackJobs(name))
 }
 
 // dependencyWarnings warns about a job's dependency that counts as ready only because it is unknown.

@@ -227,6 +227,7 @@ func (t *leaderTerm) decisionInputs(
 		input.WasUndoingUserStop = st.decision.UndoesUserStop
 		input.WasAsleep = st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0
 		input.StartsWhenCalled = fn.StartsWhenCalled
+		input.ReadyFor = fn.ReadyFor
 		input.StopsByOrdinal = fn.Kind == "StatefulSet"
 		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
 			input.RequestedReplicas > 0 {

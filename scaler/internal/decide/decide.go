@@ -198,7 +198,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	if isIdle && f.RequestedReplicas > minReplicas {
 		startDeadline := latestTime(need.lastActivityAt, f.LastWakeRequestAt).Add(max(idleTimeout, f.effectiveStartTimeout()))
 		switch {
-		case f.ReadyReplicas == 0 && ev.now.Before(startDeadline):
+		case f.ReadyReplicas == 0 && len(f.ReadyFor) == 0 && ev.now.Before(startDeadline):
 			return Decision{
 				Replicas: f.RequestedReplicas, ReevaluateAt: startDeadline,
 				Reason:            "it is starting; the idle timeout begins when a replica is ready",

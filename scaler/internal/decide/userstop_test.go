@@ -82,3 +82,21 @@ func TestExitedServerStartsOnlyForItsOwnCalls(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadyDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
+	t.Parallel()
+	for readyFor, want := range map[string]int{"": 0, "other": 0, "app": 1, "*": 1} {
+		db := newFunction("db", func(f *decide.Function) {
+			f.RequestedReplicas = 1
+			f.ReadyFor = strings.Fields(readyFor)
+		})
+		app := newFunction("app", func(f *decide.Function) {
+			f.Spec.DependsOn = []string{"db"}
+			f.OpenCalls.WaitingForReplica = 1
+		})
+		d := decide.NewEvaluator(noon, []*decide.Function{app, db}).Decide(app)
+		if d.Replicas != want || len(d.Warnings) != want {
+			t.Errorf("ready for %q: %+v", readyFor, d)
+		}
+	}
+}

@@ -74,10 +74,12 @@ func (d *Driver) publishWorkload(w *workload) {
 		d.publishedState.PublishDeleted(w.orphansToWire())
 		return
 	}
+	w.planner.IsOneShot = d.serviceGraph().services[w.functionName].IsOneShot
 	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
 	d.resolveDependsOn(w, state.Annotations)
 	d.dependOnNetworkOwner(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
+	state.ReadyFor = d.readyFor(w)
 	state.Project = w.project
 	state.Alias = d.names[w.service()].Alias()
 	if w.role == names.Pending {
@@ -116,10 +118,11 @@ func (w *workload) toWire() wire.LocalWorkload {
 		Name: w.functionName, Annotations: w.annotations(), Wanted: w.planner.DesiredReplicas(),
 		Replicas:      []wire.LocalReplica{},
 		StoppedByUser: w.planner.StoppedByUser(), Finished: w.planner.HasFinished(), Problems: w.problems(),
+		StartsWhenCalled: w.planner.StartsWhenCalled(),
 	}
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace, state.Image = primary.namespace, primary.image
-		state.Warnings = slices.Clone(primary.warnings)
+		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
 	}
 	if w.planner.HasFrozenReplica() {
 		state.Annotations[orchestrator.AnnotationFrozen] = "true"

@@ -14,7 +14,6 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -56,6 +55,9 @@ type containerInfo struct {
 	unreachable string
 	// networkOwner is the container whose network it borrows, if any.
 	networkOwner *container.InspectResponse
+
+	exposedPorts  []int // its exposed and published TCP ports, sorted
+	isPortGuessed bool  // port is one of exposedPorts, and not from SlimFaas/Port
 
 	address string // on a network shared with the edges; empty if there is none, or it is not running
 	port    int    // the port to which function calls are sent; 0 if unknown
@@ -102,9 +104,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		info.state.AlwaysRestarts = true
 	}
 	info.findAddress(networks)
-	if info.unreachable == "" {
-		info.choosePort()
-	}
+	info.choosePort()
 	info.readHealth()
 	info.checkNetworkOwner()
 	if c.HostConfig.RestartPolicy.IsAlways() && typed.Unquote(labels[function.AnnotationExclusiveGroup]) != "" {
@@ -168,55 +168,6 @@ func needsGracePeriod(c *container.InspectResponse) bool {
 		return true
 	}
 	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
-}
-
-// choosePort uses SlimFaas/Port, or else the highest exposed or published TCP port, as SlimFaas for .NET
-// does.
-func (info *containerInfo) choosePort() {
-	bindings := info.inspected.HostConfig.PortBindings
-	var ports, publishedPorts []int
-	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)),
-		slices.Collect(maps.Keys(bindings))) {
-		if port.Proto() == network.TCP && !slices.Contains(ports, int(port.Num())) {
-			ports = append(ports, int(port.Num()))
-			if len(bindings[port]) > 0 {
-				publishedPorts = append(publishedPorts, int(port.Num()))
-			}
-		}
-	}
-	slices.Sort(ports)
-	slices.Sort(publishedPorts)
-	switch labelPort := info.portFromLabel(); {
-	case labelPort > 0:
-		info.port = labelPort
-	case len(ports) == 0:
-		info.addWarning(`it exposes no port, so it cannot be called; add to its service: expose: ["8080"]`)
-	default:
-		info.port = ports[len(ports)-1]
-		if len(ports) > 1 {
-			info.addWarning("it exposes the ports %s, and calls go to the highest; to choose one, add the label %s: %q",
-				joinPorts(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
-		}
-	}
-	if len(publishedPorts) > 0 && !info.state.IsClone {
-		info.addWarning("it publishes port %s on the host, where connections fail while it is asleep; "+
-			"call it through SlimFaas and remove ports: from its service",
-			joinPorts(publishedPorts))
-	}
-}
-
-// portFromLabel returns SlimFaas/Port, or 0 if it is absent or invalid.
-func (info *containerInfo) portFromLabel() int {
-	spec, _ := function.Parse(info.functionName, info.labels)
-	return spec.Port
-}
-
-func joinPorts(ports []int) string {
-	fields := make([]string, 0, len(ports))
-	for _, port := range ports {
-		fields = append(fields, strconv.Itoa(port))
-	}
-	return strings.Join(fields, ", ")
 }
 
 // readHealth reads the engine's health status. It also derives a probe from the health check, so that

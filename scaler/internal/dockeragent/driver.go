@@ -101,6 +101,7 @@ type workload struct {
 	planner           plan.Function
 	containers        map[string]*containerInfo // by container ID
 	readiness         map[string]*readiness     // by container ID
+	otherOpenPorts    []int                     // the latest result of scanOtherPorts, which outlasts a sleep
 	reconcileTimer    *time.Timer
 	loggedDiagnostics string // problems and warnings last logged
 }
@@ -198,8 +199,10 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 		return after, nil
 	}
 	reason := "Compose is replacing its container"
-	if w.planner.HasFinished() {
-		reason = "it exited with code 0; if it is a server, add to its service: restart: unless-stopped"
+	if w.planner.HasFinished() && w.planner.IsOneShot {
+		reason = "it is a one-shot service that has completed; run it again with docker compose"
+	} else if w.planner.HasFinished() && !w.planner.HasPort {
+		reason = "it has no port and exited with code 0; if it should keep running, add to its service: restart: unless-stopped"
 	}
 	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
 }
@@ -239,6 +242,7 @@ func (d *Driver) reconcile(w *workload) {
 	}
 	w.planner.EngineIsPodman = d.engine.isPodman.Load()
 	if primary := w.primaryContainer(); primary != nil {
+		w.planner.HasPort = primary.port > 0 || len(primary.exposedPorts) > 0
 		w.planner.PausesToSleep = primary.pausesToSleep()
 		w.planner.UnclonableReason = primary.unclonableReason()
 		w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]

@@ -208,10 +208,8 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	recorder.WaitForWorkload(t, "task", "to have finished", func(w orchestrator.Workload) bool {
 		return w.RanToCompletion && hasReadyReplicas(0)(w)
 	})
-	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) ||
-		!strings.Contains(err.Error(), "restart: unless-stopped") {
-		t.Errorf("waking a finished function: %v, want ErrRefused with a hint", err)
-	}
+	mustWake(t, scaler, "task")
+	recorder.WaitForWorkload(t, "task", "to run again, because it has a port", hasReadyReplicas(1))
 
 	must[client.ContainerStartResult](t)(
 		env.engine.api().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))

@@ -34,6 +34,9 @@ type readiness struct {
 	wasReady       bool               // it has been ready at some time since that start
 	cancelProbing  context.CancelFunc // stops the probe or check loop; nil if none is running
 	notReadyReason string             // why the last probe failed; set after notReadyReportDelay
+
+	otherOpenPorts []int // see scanOtherPorts
+	isPortOverdue  bool  // its only check is a guessed port, and guessedPortTimeout has passed
 }
 
 // updateReadiness decides whether a container is ready, and starts or stops probing it. Docker's own health
@@ -105,6 +108,7 @@ func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness,
 		cancel()
 		if err != nil && time.Since(startedAt) > notReadyReportDelay {
 			d.reportNotReady(ctx, w, r, info, info.explainProbeError(err))
+			d.scanOtherPorts(ctx, w, r, info)
 		}
 		switch {
 		case err == nil:
@@ -133,6 +137,8 @@ func (d *Driver) markReady(ctx context.Context, w *workload, r *readiness, info 
 		latestInfo.state.WasReady = true
 	}
 	d.reconcile(w)
+	rootCtx := d.rootCtx
+	d.wg.Go(func() { d.scanOtherPorts(rootCtx, w, r, info) })
 }
 
 // reportNotReady publishes why a container is not ready yet, and logs the first reason.
@@ -154,8 +160,9 @@ func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, 
 func (info *containerInfo) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return fmt.Sprintf("nothing accepts connections on port %d: if the application listens on another port, "+
-			"add the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0",
-			info.port, function.PortAnnotationExample(info.port))
+			"name that in the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
+			`if it is a worker without a port, add the label %s: '{"none": true}'`,
+			info.port, function.AnnotationPort, function.AnnotationHealth)
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
 		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,

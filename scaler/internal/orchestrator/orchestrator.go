@@ -101,6 +101,8 @@ type Workload struct {
 	RanToCompletion bool
 	// StartsWhenCalled means that its own calls and wakes start it although it RanToCompletion.
 	StartsWhenCalled bool
+	// ReadyFor names the dependents that need not wait for it although it is not ready. "*" stands for all.
+	ReadyFor []string
 	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
 	// unspecified.
 	StartTimeout time.Duration

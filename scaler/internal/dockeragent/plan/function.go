@@ -38,6 +38,8 @@ type Function struct {
 	// IdleTimeout is the minimum time for which the function runs before a scaler puts it to sleep. A
 	// container that exited sooner while the agent was down is presumed to have completed.
 	IdleTimeout time.Duration
+	// HasPort means that the function can be called. IsOneShot means that a service waits for it to complete.
+	HasPort, IsOneShot bool
 	// EngineIsPodman means that the engine is Podman, which reports stops later.
 	EngineIsPodman bool
 
@@ -128,9 +130,19 @@ func (f *Function) HasFinished() bool {
 	originals := f.originals()
 	return f.DesiredReplicas() == 0 && len(originals) > 0 &&
 		!slices.ContainsFunc(originals, func(ctr *trackedContainer) bool {
-			return ctr.stopCause != CauseCompleted && ctr.stopCause != CausePresumedCompleted
+			return !f.hasCompleted(ctr) && ctr.stopCause != CausePresumedCompleted
 		})
 }
+
+// hasCompleted reports whether a container is known to have exited by itself with code 0. That of a one-shot service
+// has, unless it was seen being stopped.
+func (f *Function) hasCompleted(ctr *trackedContainer) bool {
+	wasStopped := ctr.stopCause == CauseStoppedByAgent || ctr.stopCause == CauseStoppedByUser
+	return ctr.stopCause == CauseCompleted || (f.IsOneShot && ctr.hasExited() && ctr.ExitCode == 0 && !wasStopped)
+}
+
+// StartsWhenCalled reports whether the function has finished, but may be a server.
+func (f *Function) StartsWhenCalled() bool { return f.HasPort && !f.IsOneShot && f.HasFinished() }
 
 // StopCausesToSave returns the state that cannot be recovered from the engine, by container ID: which
 // originals completed or were stopped by the user, and which others are long-running servers. It omits user
@@ -285,6 +297,10 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventM
 		f.markStoppedByUser(now, ctr)
 	case ctr.ExitCode == 0 && !ctr.AlwaysRestarts && !(exitEventMissed && ctr.WasReady):
 		ctr.shouldRun, ctr.stopCause = false, CauseCompleted
+		if !ctr.WasReady { // or a waiting call would start it in a tight loop
+			ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
+			ctr.nextActionAt = now.Add(backoff.Delay(ctr.crashCount - 1))
+		}
 	default:
 		ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
 		eventDelay := maxStopEventDelay
@@ -461,7 +477,7 @@ func (f *Function) removeReplica(victims []string) {
 // that was possible.
 func (f *Function) addReplica(now time.Time) bool {
 	for _, ctr := range f.originals() {
-		if ctr.shouldRun || ctr.stopCause == CauseCompleted || f.successorOf(ctr) != nil {
+		if ctr.shouldRun || (f.hasCompleted(ctr) && !f.StartsWhenCalled()) || f.successorOf(ctr) != nil {
 			continue
 		}
 		if now.Before(ctr.awaitComposeUntil) {

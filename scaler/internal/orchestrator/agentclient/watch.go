@@ -239,7 +239,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 
 		UnreachableReason: src.Unreachable, NoScaleDownReason: src.NoScaleDown, BusyReason: src.Busy,
-		SharesHostAddress: src.SharesAddress, StartsWhenCalled: src.StartsWhenCalled,
+		SharesHostAddress: src.SharesAddress, StartsWhenCalled: src.StartsWhenCalled, ReadyFor: src.ReadyFor,
 	}
 	_, workload.HasFrozenReplica = src.Annotations[orchestrator.AnnotationFrozen]
 	delete(workload.Annotations, orchestrator.AnnotationFrozen) // sleep must not look like a change of configuration

@@ -1,0 +1,139 @@
+package dockeragent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/network"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+const (
+	// guessedPortTimeout is how long dependents wait for a port that is probably a wrong guess.
+	guessedPortTimeout = 30 * time.Second
+	// maxScannedPorts limits the connections to a container that exposes whole ranges.
+	maxScannedPorts = 32
+)
+
+// choosePort finds the port that receives the container's calls.
+func (info *containerInfo) choosePort() {
+	bindings := info.inspected.HostConfig.PortBindings
+	var publishedPorts []int
+	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)),
+		slices.Collect(maps.Keys(bindings))) {
+		if port.Proto() == network.TCP && !slices.Contains(info.exposedPorts, int(port.Num())) {
+			info.exposedPorts = append(info.exposedPorts, int(port.Num()))
+			if len(bindings[port]) > 0 {
+				publishedPorts = append(publishedPorts, int(port.Num()))
+			}
+		}
+	}
+	slices.Sort(info.exposedPorts)
+	slices.Sort(publishedPorts)
+	if info.unreachable != "" {
+		return
+	}
+	spec, _ := function.Parse(info.functionName, info.labels)
+	info.port = spec.ContainerPort(info.exposedPorts)
+	info.isPortGuessed = info.port != spec.Port
+	if info.port == 0 {
+		info.addWarning(`it exposes no port, so it cannot be called; add to its service: expose: ["8080"]`)
+	}
+	if len(publishedPorts) > 0 && !info.state.IsClone {
+		info.addWarning("it publishes port %s on the host, where connections fail while it is asleep; "+
+			"call it through SlimFaas and remove ports: from its service",
+			joinPorts(publishedPorts))
+	}
+}
+
+// portFromLabel returns SlimFaas/Port, or 0 if it is absent or invalid.
+func (info *containerInfo) portFromLabel() int {
+	spec, _ := function.Parse(info.functionName, info.labels)
+	return spec.Port
+}
+
+func joinPorts(ports []int) string {
+	fields := make([]string, 0, len(ports))
+	for _, port := range ports {
+		fields = append(fields, strconv.Itoa(port))
+	}
+	return strings.Join(fields, ", ")
+}
+
+// portChoiceWarnings asks the user to choose among several ports. Calls never move to a port just because it is open,
+// since that may be an admin port.
+func (info *containerInfo) portChoiceWarnings(otherOpenPorts []int) []string {
+	if !info.isPortGuessed || len(info.exposedPorts) < 2 {
+		return nil
+	}
+	text := fmt.Sprintf("it exposes the ports %s, and calls go to %d", joinPorts(info.exposedPorts), info.port)
+	example := info.exposedPorts[0]
+	if len(otherOpenPorts) > 0 {
+		text += "; of the others, it accepts connections on " + joinPorts(otherOpenPorts)
+		example = otherOpenPorts[0]
+	}
+	return []string{fmt.Sprintf(`%s; to choose one, add the label %s: "%d"`, text, function.AnnotationPort, example)}
+}
+
+// scanOtherPorts records which exposed ports, other than a guessed one, accept connections. It connects to each open
+// port only once for each start.
+func (d *Driver) scanOtherPorts(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
+	if !info.isPortGuessed {
+		return
+	}
+	d.mu.Lock()
+	open := slices.Clone(r.otherOpenPorts)
+	d.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, defaultProbeTimeout)
+	defer cancel()
+	for _, port := range info.exposedPorts[:min(len(info.exposedPorts), maxScannedPorts)] {
+		isUnknown := port != info.port && !slices.Contains(open, port)
+		if isUnknown && info.newProber().Probe(ctx, info.address, port, &function.Health{}) == nil {
+			open = append(open, port)
+		}
+	}
+	slices.Sort(open)
+	hasCheck := info.health != noHealthCheck || info.isProbeFromLabel
+	isOverdue := !hasCheck && time.Since(info.state.StartedAt) >= guessedPortTimeout
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(open) > len(r.otherOpenPorts) || isOverdue != r.isPortOverdue {
+		r.otherOpenPorts = open
+		w.otherOpenPorts = open
+		r.isPortOverdue = isOverdue
+		d.publishWorkload(w)
+	}
+}
+
+// readyFor returns the dependents that no longer wait for w's guessed port: all of them if another port is open, and
+// otherwise those that run the same image, from which a worker inherits its port. The caller holds d.mu.
+func (d *Driver) readyFor(w *workload) (dependents []string) {
+	primary := w.primaryContainer()
+	if primary == nil || w.planner.IsOneShot {
+		return nil
+	}
+	isUp := slices.ContainsFunc(w.planner.Replicas(), func(r plan.Replica) bool {
+		return r.ID == primary.state.ID && r.Phase == plan.Up
+	})
+	switch r := w.readiness[primary.state.ID]; {
+	case !isUp, r.wasReady, !r.isPortOverdue:
+		return nil
+	case len(r.otherOpenPorts) > 0:
+		return []string{"*"}
+	}
+	for _, dependent := range d.dependentFunctions(w) {
+		other := dependent.primaryContainer()
+		if other.image == primary.image || other.inspected.Image == primary.inspected.Image {
+			dependents = append(dependents, dependent.functionName)
+		}
+	}
+	slices.Sort(dependents)
+	return dependents
+}
