@@ -28,6 +28,9 @@ const defaultStopTimeout = 10 * time.Second
 // defaultHealthInterval is the engine's default interval between health checks.
 const defaultHealthInterval = 30 * time.Second
 
+// defaultHealthRetries is the engine's default number of failed checks that make a container unhealthy.
+const defaultHealthRetries = 3
+
 // healthStatus is a container's health as the engine reports it.
 type healthStatus int
 
@@ -65,15 +68,17 @@ type containerInfo struct {
 	// healthFailureOutput is the last line of output of the latest health check, if that check failed.
 	healthFailureOutput string
 	healthInterval      time.Duration
-	// probe detects readiness over the network. It comes from SlimFaas/Health, or else from a URL in the
-	// health check that uses the function's port. If it is nil, only healthCommand can detect readiness.
+	// probe detects readiness over the network. It is nil if healthCommand does that instead.
 	probe         *function.Health
 	healthCommand healthCheckCommand
+	// fallbackProbe requests the URL in healthCommand, if that has the function's port. It is only an imitation, for
+	// an engine that cannot run the command.
+	fallbackProbe *function.Health
 	// isProbeFromLabel means that probe comes from SlimFaas/Health. The engine's health check then cannot
 	// make the container ready.
 	isProbeFromLabel      bool
 	probeEarly            bool // SlimFaas/ProbeEarly: check readiness often during startup
-	probeIgnoresRedirects bool // probe follows no redirects, like the health check that it came from
+	probeIgnoresRedirects bool // fallbackProbe follows no redirects, like the health check that it came from
 
 	problems []string // why it cannot be a function
 	warnings []string // likely misconfigurations, each with its fix
@@ -170,8 +175,8 @@ func needsGracePeriod(c *container.InspectResponse) bool {
 	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
 }
 
-// readHealth reads the engine's health status. It also derives a probe from the health check, so that
-// readiness can be detected before the engine's first check, which runs only after a full interval.
+// readHealth reads the engine's health status. It also finds out how to detect
+// readiness before the engine's first check, which runs only after a full interval.
 func (info *containerInfo) readHealth() {
 	spec, _ := function.Parse(info.functionName, info.labels)
 	info.probeEarly = spec.ProbeEarly
@@ -198,7 +203,10 @@ func (info *containerInfo) readHealth() {
 		case container.Healthy:
 			info.health = healthy
 		case container.Unhealthy:
-			info.health = unhealthy
+			// Docker also reports this from a pause until its next check, although no check has failed.
+			if state.FailingStreak >= cmp.Or(check.Retries, defaultHealthRetries) || !info.probeEarly {
+				info.health = unhealthy
+			}
 		case container.Starting, container.NoHealthcheck:
 		}
 	}
@@ -217,9 +225,9 @@ func (info *containerInfo) readHealth() {
 			continue
 		}
 		if port := cmp.Or(u.Port(), "80"); port == strconv.Itoa(info.port) {
-			info.probe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
+			info.fallbackProbe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
 			if u.RawQuery != "" {
-				info.probe.Path += "?" + u.RawQuery
+				info.fallbackProbe.Path += "?" + u.RawQuery
 			}
 		}
 		return

@@ -251,7 +251,7 @@ func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
 		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
 		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", healthCommand + " " + server.URL}}
 		info := newContainerInfo(shop, nil, nil)
-		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.probe); (err == nil) != wantPass {
+		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.fallbackProbe); (err == nil) != wantPass {
 			t.Errorf("%s: %v", healthCommand, err)
 		}
 	}

@@ -81,6 +81,10 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 		case err == nil:
 			d.markReady(ctx, w, r, info)
 			return
+		case info.fallbackProbe != nil && info.address != "" && cannotRun(err):
+			d.opts.Log.Info("cannot run the health check, requesting its URL instead", "container", info.state.Name, "err", err)
+			d.probeUntilReady(ctx, w, r, info)
+			return
 		case errors.Is(err, errCheckUnkillable), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
 			errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
 			d.opts.Log.Info("cannot run the health check early, waiting for the engine to run it",
@@ -100,7 +104,14 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 var (
 	errCheckFailed     = errors.New("the check failed")
 	errCheckUnkillable = errors.New("the check hangs, and there is no /bin/sh to kill it with")
+	errCheckMissing    = fmt.Errorf("%w: its program cannot be executed", errCheckFailed)
 )
+
+// cannotRun reports whether an error of runHealthCheck says nothing about the application. A conflict means that the
+// container has just stopped.
+func cannotRun(err error) bool {
+	return errors.Is(err, errCheckMissing) || (!errors.Is(err, errCheckFailed) && !errdefs.IsConflict(err))
+}
 
 // checkMarkerEnv is the environment variable whose random value identifies the processes of one check.
 const checkMarkerEnv = "SLIMFAAS_CHECK"
@@ -119,6 +130,8 @@ func (e *engine) runHealthCheck(ctx context.Context, id string, check healthChec
 		return "", fmt.Errorf("%w: it took longer than %v", errCheckFailed, check.timeout)
 	case err != nil:
 		return "", err
+	case exitCode == 126, exitCode == 127: // of engines and shells
+		return printable.LastLine(output, maxHealthOutputBytes), errCheckMissing
 	case exitCode != 0:
 		return printable.LastLine(output, maxHealthOutputBytes), fmt.Errorf("%w: exit status %d", errCheckFailed, exitCode)
 	}

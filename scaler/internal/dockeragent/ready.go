@@ -59,6 +59,9 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		w.readiness[id] = r
 	}
 	running := info.state.Status == plan.Running
+	if info.state.Status == plan.Paused && info.health != noHealthCheck {
+		r.wasReady = false // it must pass its check again
+	}
 	switch {
 	case !running:
 		r.isReady = false
@@ -71,8 +74,7 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		r.isReady = true // there is nothing to probe
 	case r.wasReady:
 		r.isReady = true // it was paused, or its health check has not run yet
-	case r.cancelProbing == nil && info.address != "" && info.probe != nil &&
-		(info.isProbeFromLabel || info.health == noHealthCheck || info.probeEarly):
+	case r.cancelProbing == nil && info.address != "" && info.probe != nil:
 		var ctx context.Context
 		ctx, r.cancelProbing = context.WithCancel(d.rootCtx)
 		d.wg.Go(func() { d.probeUntilReady(ctx, w, r, info) })
@@ -85,7 +87,8 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		return
 	}
 	r.wasReady = r.wasReady || r.isReady
-	if r.cancelProbing != nil && (r.wasReady || !running || info.health == unhealthy && info.probe == nil) {
+	isLeftToEngine := info.health == unhealthy && info.probe == nil && info.fallbackProbe == nil
+	if r.cancelProbing != nil && (r.wasReady || !running || isLeftToEngine) {
 		r.cancelProbing()
 		r.cancelProbing = nil
 	}
@@ -93,18 +96,19 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 
 // probeUntilReady probes a starting container until it has succeeded SuccessThreshold times in a row.
 func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
+	check := cmp.Or(info.probe, info.fallbackProbe)
 	startedAt, successes := time.Now(), 0
-	for delay := time.Duration(0); successes < max(info.probe.SuccessThreshold, 1); {
+	for delay := time.Duration(0); successes < max(check.SuccessThreshold, 1); {
 		if !info.probeEarly { // one probe per period, like a kubelet
-			delay = info.probe.Period
+			delay = check.Period
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(delay):
 		}
-		probeCtx, cancel := context.WithTimeout(ctx, cmp.Or(info.probe.Timeout, defaultProbeTimeout))
-		err := info.newProber().Probe(probeCtx, info.address, info.port, info.probe)
+		probeCtx, cancel := context.WithTimeout(ctx, cmp.Or(check.Timeout, defaultProbeTimeout))
+		err := info.newProber().Probe(probeCtx, info.address, info.port, check)
 		cancel()
 		if err != nil && time.Since(startedAt) > notReadyReportDelay {
 			d.reportNotReady(ctx, w, r, info, info.explainProbeError(err))
@@ -113,7 +117,7 @@ func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness,
 		switch {
 		case err == nil:
 			successes++
-			delay = info.probe.Period
+			delay = check.Period
 		case time.Since(startedAt) > fastProbePhaseDuration:
 			successes, delay = 0, slowProbeInterval
 		default:
