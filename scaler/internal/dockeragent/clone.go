@@ -90,6 +90,11 @@ func specFromContainer(c *container.InspectResponse, name string) *containerSpec
 	if hostConfig.NanoCPUs > 0 { // Podman reports the limit in both forms, but accepts only one
 		hostConfig.CPUPeriod, hostConfig.CPUQuota = 0, 0
 	}
+	hostConfig.Ulimits = slices.Clone(hostConfig.Ulimits)
+	for i, limit := range hostConfig.Ulimits { // Podman reports RLIMIT_NOFILE, but accepts only nofile
+		name := strings.ToLower(strings.TrimPrefix(limit.Name, "RLIMIT_"))
+		hostConfig.Ulimits[i] = &container.Ulimit{Name: name, Soft: limit.Soft, Hard: limit.Hard}
+	}
 	// Podman reports anonymous volumes as binds, and so does Compose v1 after a recreate.
 	config.Volumes = maps.Clone(config.Volumes)
 	hostConfig.Binds = slices.DeleteFunc(slices.Clone(hostConfig.Binds), func(bind string) bool {

@@ -2,6 +2,7 @@ package dockeragent
 
 import (
 	"encoding/json"
+	"net/http"
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
@@ -24,5 +25,40 @@ func TestContainersThatMaySaveDataKeepTheirGracePeriod(t *testing.T) {
 		if got := needsGracePeriod(&c); got != want {
 			t.Errorf("needsGracePeriod(%s) = %v, want %v", inspected, got, want)
 		}
+	}
+}
+
+func TestCapitalsAreDroppedUnlessAnotherServiceHasThatName(t *testing.T) {
+	t.Parallel()
+	for other, want := range map[string]string{"Auth_App": "auth_app", "db": "auth_app", "auth_app": "Auth_App"} {
+		d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode([]container.Summary{{Labels: containerOnNetwork("shop", other, "n").Config.Labels}})
+		})
+		info := newContainerInfo(containerOnNetwork("shop", "Auth_App", "n"), nil, nil)
+		if err := d.keepApartFromNamesake(t.Context(), info); err != nil || info.functionName != want {
+			t.Errorf("beside %s: %q, %v", other, info.functionName, err)
+		}
+	}
+}
+
+func TestPodmanIsRecognizedWithoutItsVersion(t *testing.T) {
+	t.Parallel()
+	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Libpod-Api-Version", "4.3.1")
+		if r.URL.Path != "/_ping" {
+			t.Errorf("%s was requested", r.URL)
+		}
+	})
+	if err := d.engine.detectPodman(t.Context()); err != nil || !d.engine.isPodman.Load() {
+		t.Errorf("not recognized: %v", err)
+	}
+}
+
+func TestCloneGetsUlimitsInTheFormThatPodmanAccepts(t *testing.T) {
+	t.Parallel()
+	c := runningContainerFixture()
+	c.HostConfig.Ulimits = []*container.Ulimit{{Name: "RLIMIT_NOFILE", Soft: 1, Hard: 2}}
+	if got := specFromContainer(c, "clone").options.HostConfig.Ulimits[0].String(); got != "nofile=1:2" {
+		t.Error(got)
 	}
 }

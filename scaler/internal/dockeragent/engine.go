@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -35,15 +37,21 @@ const (
 // engine is a client for the parts of the Docker API that this package uses. It does not check ownership:
 // callers must modify only containers with SlimFaas labels.
 type engine struct {
-	options  []client.Opt
-	client   atomic.Pointer[client.Client]
-	isPodman atomic.Bool // the engine is Podman, whose Docker API differs in details
+	options         []client.Opt
+	client          atomic.Pointer[client.Client]
+	isPodman        atomic.Bool // the engine is Podman, whose Docker API differs in details
+	hasPodmanHeader atomic.Bool // in the response to the last ping
 }
 
 // newEngine returns a client for the engine at host, which defaults to DOCKER_HOST and then to the standard
 // socket. It does not connect yet.
 func newEngine(host string) (*engine, error) {
 	e := &engine{options: []client.Opt{client.FromEnv}}
+	e.options = append(e.options, client.WithHTTPResponseHook(func(response *http.Response) {
+		if strings.HasSuffix(response.Request.URL.Path, "/_ping") {
+			e.hasPodmanHeader.Store(response.Header.Get("Libpod-Api-Version") != "")
+		}
+	}))
 	if host != "" {
 		e.options = append(e.options, client.WithHost(host))
 	}
@@ -75,6 +83,11 @@ func (e *engine) close() { _ = e.api().Close() }
 func (e *engine) detectPodman(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	// To report its version, Podman runs the package manager, which can take longer than the timeout.
+	if _, err := e.api().Ping(ctx, client.PingOptions{}); err == nil && e.hasPodmanHeader.Load() {
+		e.isPodman.Store(true)
+		return nil
+	}
 	version, err := e.api().ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
 		return errors.Join(fmt.Errorf("getting the Docker engine's version: %w", err), e.resetClient())

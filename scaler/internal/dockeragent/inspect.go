@@ -1,6 +1,9 @@
 package dockeragent
 
-import "context"
+import (
+	"context"
+	"strings"
+)
 
 // inspect returns the current state of a container, or nil if it does not exist. It first reconnects a stopped function
 // whose networks were recreated. The caller holds the container's refreshLock.
@@ -19,8 +22,28 @@ func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error)
 	info := newContainerInfo(inspected, owner, networks)
 	if d.isManagedFunction(info) {
 		info.problems = append(info.problems, d.reconnect(ctx, info)...)
+		return info, d.keepApartFromNamesake(ctx, info)
 	}
 	return info, nil
+}
+
+// keepApartFromNamesake gives a container its capitals back, and so an invalid name, if it would otherwise become a
+// replica of another service in its project.
+func (d *Driver) keepApartFromNamesake(ctx context.Context, info *containerInfo) error {
+	declared := declaredName(info.labels, info.state.Name)
+	if declared == info.functionName {
+		return nil
+	}
+	list, err := d.engine.listByLabels(ctx, labelFunction)
+	for i := range list {
+		labels := list[i].Labels
+		other := declaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))
+		isNamesake := other != declared && strings.EqualFold(other, declared)
+		if isNamesake && labels[composeProject] == info.project && labels[labelCloneOf] == "" {
+			info.functionName = declared
+		}
+	}
+	return err
 }
 
 // refreshMatching refreshes some containers of functions in the background. The caller holds d.mu.

@@ -40,8 +40,12 @@ const (
 func isFunction(labels map[string]string) bool { return function.IsFunction(labels) }
 
 // functionName returns the short name of a container's function: the function that it is a clone of, its app label,
-// its Compose service or its own name, in that order.
+// its Compose service or its own name, in that order. Compose allows capitals, which function names do not have.
 func functionName(labels map[string]string, containerName string) string {
+	return strings.ToLower(declaredName(labels, containerName))
+}
+
+func declaredName(labels map[string]string, containerName string) string {
 	for _, label := range []string{labelCloneOf, labelApp, composeService} {
 		if name := strings.TrimSpace(labels[label]); name != "" {
 			return name
