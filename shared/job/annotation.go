@@ -22,6 +22,7 @@ const (
 	AnnotationDependsOn         = "SlimFaas/DependsOn"
 	AnnotationSchedules         = "SlimFaas/Schedules"
 	AnnotationCallbackFunction  = "SlimFaas/JobCallbackFunction"
+	AnnotationBackoffLimit      = "SlimFaas/BackoffLimit"
 	AnnotationActiveDeadline    = "SlimFaas/ActiveDeadlineSeconds"
 )
 
@@ -47,6 +48,13 @@ func (c Configuration) WithAnnotations(annotations map[string]string) (Configura
 			errs = append(errs, invalidField(AnnotationNumberParallelJob, text, "a number from 1 to %d", MaxParallelRuns))
 		}
 		c.NumberParallelJob = n
+	}
+	if text, ok := annotations[AnnotationBackoffLimit]; ok {
+		if n, err := strconv.Atoi(strings.TrimSpace(text)); err != nil {
+			errs = append(errs, invalidField(AnnotationBackoffLimit, text, "a number from 0 to %d", MaxBackoffLimit))
+		} else {
+			c.BackoffLimit = &n
+		}
 	}
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
 		n, valid := typed.ParseDurationInUnits(text, time.Second)

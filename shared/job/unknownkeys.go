@@ -19,7 +19,7 @@ var (
 	annotationKeys = []string{
 		AnnotationJob, AnnotationImagesWhitelist, AnnotationVisibility, AnnotationNumberParallelJob, AnnotationDependsOn,
 		AnnotationSchedules,
-		AnnotationCallbackFunction, AnnotationActiveDeadline,
+		AnnotationCallbackFunction, AnnotationActiveDeadline, AnnotationBackoffLimit,
 	}
 	keysReadElsewhere = []string{
 		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/StopTimeoutSeconds",

@@ -574,6 +574,11 @@ sections:
         example: "4"
         dotnet: true
         description: The maximum number of runs at once. Further runs wait in order.
+      - name: SlimFaas/BackoffLimit
+        type: integer
+        unset: the job's own `backoffLimit` or restart policy, or else 1
+        example: "0"
+        description: How often a failed run is retried.
       - name: SlimFaas/DependsOn
         type: list of functions
         example: database
