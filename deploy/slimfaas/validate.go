@@ -97,6 +97,9 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	if !report.HasErrors() {
 		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n",
 			file, report.FileKind, report.FunctionCount, report.JobCount)
+		for _, line := range report.Functions {
+			fmt.Fprintln(c.OutOrStdout(), "  "+printable.Escape(line))
+		}
 	}
 	return report, nil
 }

@@ -41,6 +41,7 @@ type Report struct {
 	FunctionCount int
 	JobCount      int
 	Findings      []Finding
+	Functions     []string // a line about each function of a Compose file
 
 	isCompose      bool            // the current document is a Compose file
 	functionNames  map[string]bool // names of the objects that are annotated as functions
@@ -125,6 +126,7 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 		r.checkComposeDependsOn(services)
 		r.checkComposeAliases(services)
 		r.checkComposeSettings(services)
+		r.checkComposeProject(root)
 	default:
 		r.checkNestedAnnotations(root, "")
 		r.checkKubernetesObject(root)

@@ -87,7 +87,8 @@ func TestComposeFileIsReadWithTheFilesItRefersTo(t *testing.T) {
 		extending + "labels: {SlimFaas/Port: $OVERRIDDEN}":       "",
 		extending + "labels: !override [SlimFaas/Function=true]": "",
 
-		plain + `ports: ["${UNSET:?}:80"]`:               "",
+		plain + `ports: ["${UNSET:?}:80"]`:               "warning: it publishes a port",
+		plain + "\nvolumes: {db: }":                      "",
 		plain + `volumes: ["${UNSET:-./data}:/data:ro"]`: "",
 		plain + "extends: {file: gone.yaml, service: a}": "warning: it is checked as written",
 		plain + "extends: {file: 1, service: 2}":         "warning: it is checked as written",
@@ -101,6 +102,33 @@ func TestComposeFileIsReadWithTheFilesItRefersTo(t *testing.T) {
 		hasWantedFindings := len(report.Findings) == min(len(want), 1) && strings.Contains(fmt.Sprint(report.Findings), want)
 		if report.FunctionCount != 1 || !hasWantedFindings {
 			t.Errorf("%s: got %d functions and %v, want %q", text, report.FunctionCount, report.Findings, want)
+		}
+	}
+}
+
+func TestComposeFunctionsAreDescribedAndChecked(t *testing.T) {
+	t.Parallel()
+	const file = `networks: {proxy: {external: true}}
+services:
+  Web: {labels: &fn {SlimFaas/Function: "true"}, expose: [80, 443, 8000/udp], networks: [default, proxy], %s}
+  migrate: {profiles: [tools], %s}
+  db: {image: "library/postgres:17", labels: *fn, %s}`
+	const port = "web: port 80, unless its image exposes a higher one; depends on "
+	for _, c := range []struct{ web, migrate, db, wantDependencies, wantWarning string }{
+		{"depends_on: [migrate]", "depends_on: [db]", "healthcheck: {test: pg_isready}", "db", ""},
+		{"links: ['db:sql']", "", "networks: [proxy]", "db", ""},
+		{"depends_on: [db]", "", "", "db", "db: warning: it is a dependency on a private network"},
+		{"", "", "", "nothing", "db: warning: it is a database on which no service"},
+		{"depends_on: [db], ports: ['8080:80']", "", "networks: [proxy]", "db", "Web: warning: it publishes a port"},
+	} {
+		report, err := check(t, fmt.Appendf(nil, file, c.web, c.migrate, c.db))
+		if err != nil {
+			t.Fatal(err)
+		}
+		hasWantedFindings := len(report.Findings) == min(len(c.wantWarning), 1) &&
+			strings.Contains(fmt.Sprint(report.Findings), c.wantWarning)
+		if report.Functions[0] != port+c.wantDependencies || !hasWantedFindings {
+			t.Errorf("%+v: got %q and %v", c, report.Functions, report.Findings)
 		}
 	}
 }

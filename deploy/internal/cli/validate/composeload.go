@@ -64,6 +64,7 @@ func (s Source) loadServices(ctx context.Context, root *yaml.Node, variables typ
 			err = fmt.Errorf("a value has the wrong type: %v", cause)
 		}
 	}()
+	spellOutNulls(root)
 	content, err := yaml.Marshal(root)
 	if err != nil {
 		return nil, err
@@ -88,6 +89,16 @@ func (s Source) loadServices(ctx context.Context, root *yaml.Node, variables typ
 	}
 	services := &yaml.Node{}
 	return services, services.Encode(model["services"])
+}
+
+// spellOutNulls keeps an omitted value, as in `volumes: {db: }`, from being encoded as an empty string.
+func spellOutNulls(n *yaml.Node) {
+	if n.Tag == "!!null" {
+		n.Value = "null"
+	}
+	for _, child := range n.Content {
+		spellOutNulls(child)
+	}
 }
 
 // copyLines gives n the lines and the order of keys that it has in the file. What is not written there gets the line

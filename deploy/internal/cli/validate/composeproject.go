@@ -1,0 +1,207 @@
+package validate
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// databaseImage matches the last part of the name of a well-known database's image.
+var databaseImage = regexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|mysql-server|` +
+	`mariadb|mongo(db)?|redis|valkey|memcached)([:@]|$)`)
+
+// composeProject is a Compose file, with the dependencies that the Docker agent would derive from it.
+type composeProject struct {
+	root     *yaml.Node
+	services map[string]function.ComposeService
+	added    map[string][]string // what depends_on adds to each label
+}
+
+// keysOf returns the keys of a mapping, or the entries of a list. n may be nil.
+func keysOf(n *yaml.Node) []string {
+	return slices.Sorted(maps.Keys(decodeStringMap(cmp.Or(n, &yaml.Node{}))))
+}
+
+// field returns the value of a key of a service, which is empty if it is not set.
+func (p *composeProject) field(service, key string) *yaml.Node {
+	return cmp.Or(mappingValue(mappingValue(mappingValue(p.root, "services"), service), key), &yaml.Node{})
+}
+
+func (p *composeProject) labels(service string) map[string]string {
+	return decodeStringMap(p.field(service, "labels"))
+}
+
+func (p *composeProject) functionName(service string) string {
+	return strings.ToLower(cmp.Or(strings.TrimSpace(p.labels(service)["app"]), service))
+}
+
+func newComposeProject(root *yaml.Node) *composeProject {
+	p := &composeProject{root: root, services: map[string]function.ComposeService{}}
+	names := keysOf(mappingValue(root, "services"))
+	serviceByFunction := map[string]string{}
+	isOneShot := map[string]bool{}
+	for _, name := range names {
+		serviceByFunction[p.functionName(name)] = name
+		for _, other := range keysOf(p.field(name, "depends_on")) {
+			condition := mappingValue(mappingValue(p.field(name, "depends_on"), other), "condition")
+			if condition != nil && condition.Value == "service_completed_successfully" {
+				isOneShot[other] = true
+			}
+		}
+	}
+	for _, name := range names {
+		labels := p.labels(name)
+		service := function.ComposeService{HasLabel: function.HasDependsOn(labels), IsOneShot: isOneShot[name]}
+		if !function.IsSlimFaasImage(p.field(name, "image").Value) {
+			service.DependsOn = p.dependsOn(name)
+		}
+		if function.IsFunction(labels) {
+			spec, _ := function.Parse(p.functionName(name), labels)
+			for i, dependency := range spec.DependsOn {
+				spec.DependsOn[i] = cmp.Or(serviceByFunction[strings.ToLower(dependency)], dependency)
+			}
+			service.Spec = &spec
+		}
+		p.services[name] = service
+	}
+	p.added = function.ComposeDependencies(p.services)
+	return p
+}
+
+// dependsOn returns a service's depends_on, with the entries that Compose adds for other keys.
+func (p *composeProject) dependsOn(name string) []string {
+	services := keysOf(p.field(name, "depends_on"))
+	for _, entry := range slices.Concat(keysOf(p.field(name, "links")), keysOf(p.field(name, "volumes_from"))) {
+		service, _, _ := strings.Cut(entry, ":")
+		services = append(services, service)
+	}
+	if owner, ok := strings.CutPrefix(p.field(name, "network_mode").Value, "service:"); ok {
+		services = append(services, owner)
+	}
+	return services
+}
+
+// dependencies returns the services that a wake of a function waits for, or that any other service names.
+func (p *composeProject) dependencies(name string) []string {
+	service := p.services[name]
+	if service.Spec != nil {
+		return slices.Concat(service.Spec.DependsOn, p.added[name])
+	}
+	configuration, _ := job.Configuration{}.WithAnnotations(p.labels(name))
+	return slices.Concat(service.DependsOn, configuration.DependsOn)
+}
+
+// isPrivate reports whether the file shows that a service shares no network with SlimFaas. If SlimFaas is not in the
+// file, it is taken to be on an external network.
+func (p *composeProject) isPrivate(name string) bool {
+	networksOf := func(service string) []string {
+		if networks := keysOf(p.field(service, "networks")); len(networks) > 0 {
+			return networks
+		}
+		return []string{"default"}
+	}
+	var shared, external []string
+	for service := range p.services {
+		if function.IsSlimFaasImage(p.field(service, "image").Value) {
+			shared = append(shared, networksOf(service)...)
+		}
+		for _, network := range networksOf(service) {
+			isExternal := mappingValue(mappingValue(mappingValue(p.root, "networks"), network), "external")
+			if isExternal != nil && isExternal.Value != "false" {
+				external = append(external, network)
+			}
+		}
+	}
+	if shared == nil {
+		shared = external
+	}
+	isShared := slices.ContainsFunc(networksOf(name), func(n string) bool { return slices.Contains(shared, n) })
+	return shared != nil && !isShared && p.field(name, "network_mode").Value == ""
+}
+
+// tcpPorts returns the container's side of the entries of `ports` or `expose`. Of a range, it returns the end.
+func tcpPorts(list *yaml.Node) (ports []int) {
+	for _, entry := range list.Content {
+		text, protocol, _ := strings.Cut(entry.Value, "/")
+		if entry.Kind == yaml.MappingNode {
+			text = decodeStringMap(entry)["target"]
+			protocol = decodeStringMap(entry)["protocol"]
+		}
+		port, err := strconv.Atoi(text[strings.LastIndexAny(text, ":-")+1:])
+		if err == nil && cmp.Or(protocol, "tcp") == "tcp" {
+			ports = append(ports, port)
+		}
+	}
+	return ports
+}
+
+// describe returns a line with a function's port and dependencies.
+func (p *composeProject) describe(name string) string {
+	spec := p.services[name].Spec
+	number := spec.ContainerPort(slices.Concat(tcpPorts(p.field(name, "expose")), tcpPorts(p.field(name, "ports"))))
+	port := fmt.Sprint("port ", number)
+	switch {
+	case p.isPrivate(name):
+		port = "no port, because it is on a private network"
+	case number == 0:
+		port = "the highest port that its image exposes"
+	case spec.Port == 0:
+		port += ", unless its image exposes a higher one"
+	}
+	dependencies := p.dependencies(name)
+	for i, service := range dependencies {
+		dependencies[i] = p.functionName(service)
+	}
+	list := cmp.Or(strings.Join(dependencies, ", "), "nothing")
+	return fmt.Sprintf("%s: %s; depends on %s", p.functionName(name), port, list)
+}
+
+// checkComposeProject describes each function, and warns about those that would not wake when they are needed.
+func (r *Report) checkComposeProject(root *yaml.Node) {
+	p := newComposeProject(root)
+	isNeeded := map[string]bool{}
+	for name := range p.services {
+		for _, dependency := range p.dependencies(name) {
+			isNeeded[dependency] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.services)) {
+		spec := p.services[name].Spec
+		if spec == nil {
+			continue
+		}
+		r.Functions = append(r.Functions, p.describe(name))
+		if spec.ReplicasMin > 0 || p.services[name].IsOneShot {
+			continue
+		}
+		if ports := p.field(name, "ports"); len(ports.Content) > 0 {
+			r.addWarning(ports.Line, name, "it publishes a port, whose connections bypass SlimFaas and do not wake it; "+
+				"remove ports:, and call it through SlimFaas or give it "+function.AnnotationListen)
+		}
+		line := p.field(name, "labels").Line
+		check := p.field(name, "healthcheck")
+		hasCheck := len(check.Content) > 0 && decodeStringMap(check)["disable"] != "true"
+		needsNoCheck := spec.Health != nil && spec.Health.None
+		if isNeeded[name] && p.isPrivate(name) && !hasCheck && !needsNoCheck {
+			r.addWarning(line, name, "it is a dependency on a private network, so unless its image has a health check, it "+
+				"counts as ready as soon as it runs; add a healthcheck:, or for a worker the label "+
+				function.AnnotationHealth+`: '{"none": true}'`)
+		}
+		wakesOtherwise := len(spec.Listen) > 0 || spec.WakeGroup != "" ||
+			spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest
+		if databaseImage.MatchString(path.Base(p.field(name, "image").Value)) && !isNeeded[name] && !wakesOtherwise {
+			r.addWarning(line, name, "it is a database on which no service in this file depends, so nothing wakes it; "+
+				"name it in the depends_on: of its application")
+		}
+	}
+}
