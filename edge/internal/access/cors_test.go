@@ -28,12 +28,16 @@ func TestEdgeAddsCORSHeadersOnlyWhereConfigured(t *testing.T) {
 		{"", page, everywhere},
 		{"", other, ""},
 		{other, "*", ""},
+		{"no default", "", ""},
+		{"no default", page, everywhere},
 	} {
 		e := startEdge(t, "")
 		e.API.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 			w.WriteHeader(http.StatusOK)
 		})
-		if c.setting != "" {
+		if c.setting == "no default" {
+			e.API.NoDefaultCors = true
+		} else if c.setting != "" {
 			e.API.Cors = validate.NewCors(c.setting)
 			e.API.CorsIsDefault = false
 		}

@@ -8,8 +8,10 @@ import (
 )
 
 func (a *App) newDoctor() *doctor.Doctor {
+	settings := &a.options.Access
 	return &doctor.Doctor{
-		OwnStatus: a.processStatus, Issues: a.healthChecker.Issues, Functions: a.functions, Queue: a.queueClient,
+		HasDefaultCors: settings.CorsByDefault && !settings.corsIsExplicit && !settings.StrictOrigins,
+		OwnStatus:      a.processStatus, Issues: a.healthChecker.Issues, Functions: a.functions, Queue: a.queueClient,
 		Bus: a.bus, LeadingScaler: func() string { return a.tableDigest().GetLeader() }, Notes: a.healthChecker.Notes,
 	}
 }

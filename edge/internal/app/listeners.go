@@ -94,6 +94,7 @@ func (a *App) buildServers() {
 		Tracer:          a.tracer,
 		RequestCounters: requestCounts, Logger: a.log,
 		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
+		NoDefaultCors:    !options.Access.CorsByDefault,
 		NonBrowserAgents: options.Access.NonBrowserAgents,
 	})
 	syncHandler := &call.Handler{

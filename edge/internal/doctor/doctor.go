@@ -43,6 +43,8 @@ type Doctor struct {
 	Functions     *replica.Set
 	Queue         *queueclient.Client
 	Bus           *nc.Bus
+	// HasDefaultCors is true if this edge allows every origin only because nothing else is configured.
+	HasDefaultCors bool
 }
 
 // Diagnose runs all checks. It returns within about 4 seconds, even if other programs do not respond.
@@ -83,6 +85,11 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 	for _, f := range d.Functions.All() {
 		for _, port := range portview.FromGrants(f.Record().GetPorts()) {
 			in.Ports = append(in.Ports, health.FunctionPort{Function: f.Name(), Port: port})
+		}
+		if d.HasDefaultCors && f.Spec().CorsAllowOrigin == "" {
+			for _, host := range f.Spec().HostEntries() {
+				in.DefaultCorsHosts = append(in.DefaultCorsHosts, host.String())
+			}
 		}
 		in.AmbiguousNames = append(in.AmbiguousNames, f.Record().GetAmbiguousNames()...)
 		if count := f.Record().GetWakeLoop(); count > 0 {

@@ -23,6 +23,7 @@ const (
 	PublicData          Kind = "public-data"
 	OpenWorkers         Kind = "open-workers"
 	NoAPIKeys           Kind = "no-api-keys"
+	DefaultCors         Kind = "default-cors"
 	NoTrustedProxy      Kind = "no-trusted-proxy"
 	UnresolvedProxy     Kind = "unresolved-proxy"
 	RelayBypassesRule   Kind = "relay-bypasses-rule"
@@ -76,6 +77,8 @@ type Installation struct {
 	Ports []FunctionPort
 	// AmbiguousNames are those of all functions' records, so a name may occur repeatedly.
 	AmbiguousNames []*wire.AmbiguousName
+	// DefaultCorsHosts are the functions' host names that allow every origin by default.
+	DefaultCorsHosts []string
 	// WakeLoops are the functions that never stay asleep.
 	WakeLoops []WakeLoop
 }

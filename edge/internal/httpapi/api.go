@@ -57,6 +57,8 @@ type Options struct {
 	// CorsIsDefault is true if the operator has not configured Cors. The default policy allows every origin,
 	// so it is applied neither to functions' ports nor to the /data routes when they are open to external callers.
 	CorsIsDefault bool
+	// NoDefaultCors turns that default off everywhere. Annotations still apply.
+	NoDefaultCors bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool

@@ -63,6 +63,8 @@ func (a *API) corsPolicyOf(f *replica.Function, info *RequestInfo) validate.Cors
 		return intersectCors(a.functionsControllingAccess(f))
 	case f != nil && f.Spec().CorsAllowOrigin != "":
 		return a.Cors.Intersect(validate.NewCors(f.Spec().CorsAllowOrigin))
+	case a.NoDefaultCors && a.CorsIsDefault:
+		return validate.Cors{}
 	case info.portConn != nil && a.CorsIsDefault:
 		// A port stands in for the application, which refuses an origin by omitting the headers.
 		return validate.Cors{}
