@@ -1,6 +1,9 @@
 package call
 
 import (
+	"crypto/sha256"
+	_ "embed"
+	"encoding/base64"
 	"fmt"
 	"html"
 	"html/template"
@@ -17,6 +20,18 @@ import (
 // waitingPageDelay is how long a browser waits before it gets the waiting page. Most functions are awake by
 // then, so the page is not shown.
 const waitingPageDelay = 700 * time.Millisecond
+
+var (
+	//go:embed waitingpage.js
+	waitingPageScript string
+	//go:embed waitingpage.css
+	waitingPageStyle string
+
+	waitingPageScriptHash = sha256.Sum256([]byte(waitingPageScript))
+	// waitingPagePolicy lets no other script run, also in a custom page.
+	waitingPagePolicy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; " +
+		"frame-ancestors 'none'; script-src 'sha256-" + base64.StdEncoding.EncodeToString(waitingPageScriptHash[:]) + "'"
+)
 
 // WaitingPage renders the page that browsers get while a function starts. The zero value renders the built-in
 // page.
@@ -69,36 +84,43 @@ func (p WaitingPage) write(
 	if data.Fails && showReason {
 		data.Reason = strings.TrimSpace(f.Diagnosis())
 	}
-	if p.customTemplate != nil {
-		h.Set("Content-Security-Policy",
-			"default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		_ = p.customTemplate.Execute(w, data) // ReadWaitingPage has tested the template, and the status is already sent
-		return
-	}
+	h.Set("Content-Security-Policy", waitingPagePolicy)
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, renderBuiltinPage(data))
+	if p.customTemplate != nil {
+		_ = p.customTemplate.Execute(w, data) // ReadWaitingPage has tested the template, and the status is already sent
+	} else {
+		_, _ = io.WriteString(w, renderBuiltinPage(data))
+	}
+	_, _ = io.WriteString(w, "<script>"+waitingPageScript+"</script>\n")
 }
 
 func renderBuiltinPage(data WaitingPageData) string {
-	title, text := data.Function+" is waking up", " was asleep and is waking up."
-	if data.Seconds > 0 {
-		text += fmt.Sprintf(" This usually takes about %d seconds.", data.Seconds)
+	class := "starting"
+	state := "is waking up"
+	detail := "It was asleep because nobody was using it."
+	switch {
+	case data.Fails:
+		class = "failed"
+		state = "failed to start"
+		detail = "If this continues, contact the site's administrator."
+	case data.Holder != "":
+		state = "is waiting for its turn"
+		detail = "It starts after " + data.Holder + " has stopped."
+	case data.Seconds > 0:
+		detail = fmt.Sprintf("This usually takes about %d seconds.", data.Seconds)
 	}
-	if data.Holder != "" {
-		title, text = data.Function+" is waiting for its turn", " is waiting for its turn, and starts after "+
-			data.Holder+" has stopped."
+	reason := ""
+	if data.Reason != "" {
+		reason = "<pre>" + html.EscapeString(data.Reason) + "</pre>"
 	}
-	if data.Fails {
-		title, text = data.Function+" failed to start",
-			" failed to start. If this continues, contact the site's administrator."
-		if data.Reason != "" {
-			text += " " + data.Reason
-		}
-	}
-	return httpapi.HTMLPageStart(title, `<meta http-equiv="refresh" content="1">`) + "<p><strong>" +
-		html.EscapeString(data.Function) + "</strong>" + html.EscapeString(text) + " This page reloads " +
-		"automatically.</p></body></html>\n"
+	head := `<meta http-equiv="refresh" content="1"><link rel="icon" href="data:,"><style>` + waitingPageStyle + "</style>"
+	return httpapi.HTMLPageStart(data.Function+" "+state, head) + fmt.Sprintf(`<main class="%s">
+<div class="icon" aria-hidden="true"></div>
+<h1><strong>%s</strong> %s.</h1>
+<p>%s</p>%s
+<p class="note"><span id="slimfaas-elapsed"></span> This page reloads automatically.</p>
+</main>
+`, class, html.EscapeString(data.Function), state, html.EscapeString(detail), reason)
 }
 
 // startupGracePeriod is how long after a wake a function's errors are attributed to its startup. Many

@@ -1,6 +1,8 @@
 package call
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -26,7 +28,13 @@ func TestWaitingPage(t *testing.T) {
 		f, _ := set.Get(name)
 		w := httptest.NewRecorder()
 		page.write(w, f, typicalStartTime, showReason)
-		return w, w.Body.String()
+		body, script, _ := strings.Cut(strings.TrimSuffix(w.Body.String(), "</script>\n"), "<script>")
+		hash := sha256.Sum256([]byte(script))
+		isAllowed := strings.Contains(w.Header().Get("Content-Security-Policy"), base64.StdEncoding.EncodeToString(hash[:]))
+		if !isAllowed || !strings.Contains(script, "location.reload()") {
+			t.Errorf("the page would not reload at an address with a fragment: %v\n%s", w.Header(), script)
+		}
+		return w, body
 	}
 	w, body := renderPage("<f>", 0, false)
 	if w.Code != 503 || !strings.Contains(body, "&lt;f&gt; is waking") || strings.Contains(body, "<f>") ||
