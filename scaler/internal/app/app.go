@@ -186,7 +186,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
-		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.waker.WakeNow,
+		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.wakeJobDependencies,
 		PublishAddresses: a.controller.PublishJobAddresses, PublishedJobs: a.controller.Publisher.JobNamespaces,
 		Log:                      options.Log,
 		DependencyWarnings:       a.dependencyWarnings,
@@ -322,6 +322,14 @@ func (a *App) isFunctionReady(name string) bool {
 	}
 	isReady := function.ReadyReplicas() > 0 || slices.Contains(function.ReadyFor, "*")
 	return function.RanToCompletion || (isReady && !a.controller.HoldsBackJobs(name))
+}
+
+// wakeJobDependencies wakes functions for a job run. One that has exited successfully starts only for its own calls.
+func (a *App) wakeJobDependencies(names []string) {
+	functions := a.workloads.Snapshot().Functions
+	a.waker.WakeNow(slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return functions[name] != nil && functions[name].RanToCompletion
+	}))
 }
 
 // dependencyWarnings warns about a job's dependency that counts as ready only because it is unknown.

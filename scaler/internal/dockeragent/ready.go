@@ -163,10 +163,14 @@ func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, 
 // explainProbeError describes a failed probe to the user, with a fix for the common causes.
 func (info *containerInfo) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
+		label := function.PortAnnotationExample(info.port)
+		if len(info.portChoiceWarnings(nil)) > 0 { // which has a better example
+			label = function.AnnotationPort
+		}
 		return fmt.Sprintf("nothing accepts connections on port %d: if the application listens on another port, "+
-			"name that in the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
+			"add the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
 			`if it is a worker without a port, add the label %s: '{"none": true}'`,
-			info.port, function.AnnotationPort, function.AnnotationHealth)
+			info.port, label, function.AnnotationHealth)
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
 		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,
