@@ -262,7 +262,10 @@ func (a *App) newHome() *statusapi.Home {
 // publicListener returns the address at which users reach the public listener.
 func (a *App) publicListener() published.Address {
 	listen := &a.options.Listen
-	return published.Address{Port: published.Parse(listen.PublishedPorts)[listen.publicPort()], TLS: a.publicCert != nil}
+	return published.Address{
+		Port: published.Parse(listen.PublishedPorts)[listen.publicPort()], TLS: a.publicCert != nil,
+		BehindProxy: len(a.options.Access.TrustedProxies) > 0,
+	}
 }
 
 // markActive wraps next so that each request takes the process out of idle mode. While the process is idle,
