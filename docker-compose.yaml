@@ -116,6 +116,7 @@ services:
       EDGE_INTERNAL_ON_PUBLIC: "true"
       EDGE_OPERATOR_CIDRS: gateway # this machine, through the second port below
       EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # must match ports below
+      EDGE_CORS_BY_DEFAULT: "${EDGE_CORS_BY_DEFAULT:-true}"
       EDGE_DRAIN: 15s
       TMPDIR: /dev/shm # with some runtimes, only root can write to a tmpfs at /tmp
       Data__DefaultVisibility: Public # anyone who reaches the first port may read and write /data (docs/guides/data.md)

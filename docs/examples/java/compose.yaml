@@ -1,5 +1,6 @@
 # Java web applications in Tomcat: each .war or directory in webapps is one. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://tomcat.localhost:30021/NAME/
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 services:
   tomcat:
     image: tomcat:10.1
@@ -8,7 +9,6 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: tomcat.localhost
-      SlimFaas/CorsAllowOrigin: none
     networks: [slimfaas]
 
 networks:

@@ -1,5 +1,6 @@
 # A stateless MCP server in containers, with two replicas. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then MCP clients find it at http://mcp.localhost:30021/mcp
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 services:
   mcp:
     build: .
@@ -8,7 +9,6 @@ services:
       SlimFaas/ReplicasAtStart: "2"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
-      SlimFaas/CorsAllowOrigin: none
       # A client that only listens for events does not keep it awake.
       SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
     networks: [slimfaas]

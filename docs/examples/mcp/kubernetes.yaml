@@ -1,4 +1,5 @@
 # A stateless MCP server: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mcp}
@@ -12,7 +13,6 @@ spec:
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
-        SlimFaas/CorsAllowOrigin: none
         # A client that only listens for events does not keep it awake.
         SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
     spec:

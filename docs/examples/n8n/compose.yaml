@@ -1,5 +1,6 @@
 # n8n and its PostgreSQL in containers. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://n8n.localhost:30021
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 services:
   postgres:
     image: postgres:16
@@ -30,7 +31,6 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
-      SlimFaas/CorsAllowOrigin: none
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /rest/push,/healthz
     networks: [slimfaas]

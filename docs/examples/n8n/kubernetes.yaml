@@ -1,4 +1,5 @@
 # n8n and its PostgreSQL: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: Secret
 metadata: {name: n8n-db}
@@ -54,7 +55,6 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: n8n.example.com
-        SlimFaas/CorsAllowOrigin: none
         SlimFaas/DependsOn: postgres
         SlimFaas/WaitingPage: "true"
         SlimFaas/NoWakePaths: /rest/push,/healthz

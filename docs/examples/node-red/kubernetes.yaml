@@ -1,4 +1,5 @@
 # Node-RED: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: nodered}
@@ -17,7 +18,6 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: nodered.example.com
-        SlimFaas/CorsAllowOrigin: none
         SlimFaas/WaitingPage: "true"
         SlimFaas/NoWakePaths: /comms
     spec:

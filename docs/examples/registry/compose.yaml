@@ -1,5 +1,6 @@
 # A container registry in a container. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then docker push reg.localhost:30021/hello
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 services:
   registry:
     image: registry:2
@@ -9,7 +10,6 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: reg.localhost
-      SlimFaas/CorsAllowOrigin: none
       SlimFaas/MaxBodySize: 10Gi
     networks: [slimfaas]
 

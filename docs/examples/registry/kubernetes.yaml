@@ -1,4 +1,5 @@
 # A container registry: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: registry}
@@ -17,7 +18,6 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: reg.example.com
-        SlimFaas/CorsAllowOrigin: none
         SlimFaas/MaxBodySize: 10Gi # per image layer
     spec:
       containers:

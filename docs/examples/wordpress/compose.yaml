@@ -1,5 +1,6 @@
 # WordPress and its database in containers. Start SlimFaas first (docs/guides/docker.md).
 #   docker compose up -d, then open http://wp.localhost:30021
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 services:
   mariadb:
     image: mariadb:11
@@ -19,7 +20,6 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/Host: wp.localhost
-      SlimFaas/CorsAllowOrigin: none
       SlimFaas/DependsOn: mariadb
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
     networks: [slimfaas]

@@ -1,4 +1,5 @@
 # WordPress and its database: kubectl -n slimfaas-demo apply -f kubernetes.yaml
+# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: Secret
 metadata: {name: wordpress-db}
@@ -54,7 +55,6 @@ spec:
       annotations:
         SlimFaas/Function: "true"
         SlimFaas/Host: wp.example.com
-        SlimFaas/CorsAllowOrigin: none
         SlimFaas/DependsOn: mariadb
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
     spec:
