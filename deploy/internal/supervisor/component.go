@@ -209,6 +209,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 	}
 	if p.dockerDriverDir != "" {
 		defaults = map[string]string{"EDGE_DRAIN": containerDrainTimeout.String()}
+		if p.environ["EDGE_DRAIN"] == "" {
+			defaults["EDGE_DRAIN_SHARED"] = "true"
+		}
 	}
 	// At the peer address, other edges reach the workers connected to this one. A single edge needs none.
 	defaults["EDGE_PEER_ADDRESS"] = "none"

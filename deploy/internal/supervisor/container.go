@@ -7,11 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// containerDrainTimeout is the default for EDGE_DRAIN in the all-in-one container. At shutdown the edge (the
-// proxy) waits this long for running sync calls, and as long again for async deliveries. It is short because
-// Docker kills a container after ten seconds, and by then the scalers must have exited and the containers
-// that were cloned as extra replicas must be removed.
-const containerDrainTimeout = 2 * time.Second
+// containerDrainTimeout is the time that requests and async deliveries share when the all-in-one container stops,
+// unless EDGE_DRAIN is set. Docker kills a container after ten seconds, and by then the scalers must have exited and
+// the containers that were cloned as extra replicas must be removed.
+const containerDrainTimeout = 6 * time.Second
 
 // containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node (which
 // stores async calls) and one scaler (which decides how many replicas run). Each program keeps the ports that
@@ -43,7 +42,7 @@ func (p launchPlan) edgeGracePeriod() time.Duration {
 	}
 	drainTimeout, ok := typed.Duration(p.environ["EDGE_DRAIN"], time.Second)
 	if !ok { // unset, or invalid and reported by the edge
-		drainTimeout = containerDrainTimeout
+		return containerDrainTimeout + time.Second
 	}
 	return 2*drainTimeout + time.Second
 }

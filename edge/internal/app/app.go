@@ -122,6 +122,7 @@ type App struct {
 	// forward to those workers.
 	workerServer, peerServer *serve.Server // for workers, and for other edges that call them
 	isStopping               atomic.Bool
+	drainStartedAt           atomic.Pointer[time.Time]
 	shutdown                 chan struct{} // closed when the edge stops accepting requests
 }
 
@@ -217,7 +218,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	a.asyncDeliverer = async.New(async.Options{
 		EdgeName: options.Name, Address: options.Listen.InternalAddress, MaxAttempts: options.Async.deliveryLimit(),
 		MaxPayloadBytes: options.Async.MaxDeliveryBytes,
-		DrainTimeout:    options.Drain.Timeout,
+		DrainTimeout:    a.remainingDrainTime,
 		OpenStream:      a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions,
 		Transport: transport, Log: a.log,
 		Tracer: a.tracer, RecentAttempts: a.recentAttempts,
@@ -443,12 +444,13 @@ func (a *App) Run(ctx context.Context) error {
 	if a.options.Drain.Delay > 0 {
 		notify.Sleep(backgroundCtx, a.options.Drain.Delay)
 	}
+	a.drainStartedAt.Store(new(time.Now()))
 	closePorts()
 	close(a.shutdown)
 	stopServing()
 	backgroundTasks.Go(func() error { a.closeStandingConns(deliveringCtx); return nil })
 	err := servingTasks.Wait()
-	a.eventPublisher.Close()
+	a.eventPublisher.CloseWithin(a.remainingDrainTime())
 	stopDelivering()
 	err = errors.Join(err, deliveryTasks.Wait())
 	stopReporting()

@@ -42,3 +42,11 @@ func (a *App) closeStandingConns(ctx context.Context) {
 		a.functions.CloseStandingIf(func(standing int) bool { return standing >= open || time.Now().After(deadline) })
 	}
 }
+
+// remainingDrainTime returns the timeout for a later phase of the shutdown.
+func (a *App) remainingDrainTime() time.Duration {
+	if start := a.drainStartedAt.Load(); start != nil && a.options.Drain.IsShared {
+		return max(0, a.options.Drain.Timeout-time.Since(*start))
+	}
+	return a.options.Drain.Timeout
+}

@@ -59,8 +59,8 @@ type Options struct {
 	// of it, the edge asks for no more attempts. Function responses that are stored for callers to fetch
 	// later have a separate budget of the same size.
 	MaxPayloadBytes int64
-	// DrainTimeout is how long shutdown waits for running attempts.
-	DrainTimeout time.Duration
+	// DrainTimeout returns how long shutdown waits for running attempts.
+	DrainTimeout func() time.Duration
 	// OpenStream opens a stream to the queue's leader and returns it with the node's name. It backs off when
 	// earlier streams ended before the handshake was complete.
 	OpenStream func(context.Context) (Stream, string, error)
@@ -466,8 +466,8 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 		d.attemptGoroutines.Wait()
 		close(attemptsDone)
 	})
-	if !waitForClose(attemptsDone, d.opts.DrainTimeout) {
-		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", d.opts.DrainTimeout)
+	if timeout := d.opts.DrainTimeout(); !waitForClose(attemptsDone, timeout) {
+		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", timeout)
 	}
 	cancelAttempts()
 	waiter.Wait()

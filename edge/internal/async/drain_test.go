@@ -62,7 +62,9 @@ func TestDrainFinishesAttemptsThenClosesSession(t *testing.T) {
 func TestDrainCancelsAttemptsAfterTimeout(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		queue := newFakeQueue(t)
-		edge := startEdge(t, queue, func(o *Options) { o.DrainTimeout = 50 * time.Millisecond })
+		edge := startEdge(t, queue, func(o *Options) {
+			o.DrainTimeout = func() time.Duration { return 50 * time.Millisecond }
+		})
 		callStarted := make(chan struct{}, 1)
 		edge.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)

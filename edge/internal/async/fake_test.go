@@ -238,9 +238,10 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	o := Options{
-		EdgeName: "edge-0", Address: "127.0.0.1:1", MaxAttempts: 8, MaxPayloadBytes: 64 << 20, DrainTimeout: testTimeout,
-		Replicas:  set,
-		Transport: pool, Log: discardLogger(),
+		EdgeName: "edge-0", Address: "127.0.0.1:1", MaxAttempts: 8, MaxPayloadBytes: 64 << 20,
+		DrainTimeout: func() time.Duration { return testTimeout },
+		Replicas:     set,
+		Transport:    pool, Log: discardLogger(),
 		OpenStream: func(ctx context.Context) (Stream, string, error) { return client.Deliver(ctx) },
 		Submit:     func(ctx context.Context, op *wire.Op) (*wire.OpResult, error) { return client.Do(ctx, op) },
 		ReadBody: func(ctx context.Context, id []byte, fence, size uint64) ChunkReader {

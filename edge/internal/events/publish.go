@@ -144,15 +144,18 @@ func (p *Publisher) registerEvent(ctx context.Context) (context.Context, func(),
 }
 
 // Close rejects new events and waits for running deliveries. After Options.DrainTimeout it cancels them.
-func (p *Publisher) Close() {
+func (p *Publisher) Close() { p.CloseWithin(p.opts.DrainTimeout) }
+
+// CloseWithin is Close with another timeout.
+func (p *Publisher) CloseWithin(timeout time.Duration) {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	drainTimer := time.AfterFunc(p.opts.DrainTimeout, func() {
+	drainTimer := time.AfterFunc(timeout, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.opts.Log.Warn("drain timed out; canceling running events",
-			"after", p.opts.DrainTimeout, "events", len(p.cancelByEventNumber))
+			"after", timeout, "events", len(p.cancelByEventNumber))
 		for _, cancel := range p.cancelByEventNumber {
 			cancel()
 		}
