@@ -256,7 +256,11 @@ func (s scenario) rival() string { return s.function() + "-rival" }
 
 // awaitDrain returns when the scaler says that a replica drains, or when the exchanges have been ended.
 func (b *batch) awaitDrain(ctx context.Context, s scenario) error {
-	return cluster.Await(ctx, 2*hangMargin, func() error {
+	timeout := 2 * hangMargin
+	if s.stop == forAutoscaling {
+		timeout += time.Minute // with few calls, the autoscaler first fills its longest window
+	}
+	return cluster.Await(ctx, timeout, func() error {
 		notify.Sleep(ctx, 500*time.Millisecond) // an explanation is costly
 		if b.openCount.Load() == 0 {
 			return nil
