@@ -34,7 +34,7 @@ type bystanderCase struct {
 	scenario // describes the function
 	reason   stopReason
 	open     []request
-	// isEndless is true if the exchanges stay open until the stop has ended them. Others end in time, and must be complete.
+	// isEndless is true if the exchanges stay open until the stop has ended them. Others must end complete.
 	isEndless bool
 }
 

@@ -121,7 +121,8 @@ func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
 	for _, name := range ev.transitiveDependencies(f) {
 		dep := ev.byName[name]
 		pinnedReplicas, isPinned := dep.activeOverride(ev.now)
-		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) || (ev.staysStopped(dep) && dep.RequestedReplicas == 0)
+		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) ||
+			(ev.staysStopped(dep) && dep.RequestedReplicas == 0)
 		if isHeldAsleep || dep.isStartOverdue(ev.now) {
 			return false
 		}

@@ -202,7 +202,8 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if w.planner.HasFinished() && w.planner.IsOneShot {
 		reason = "it is a one-shot service that has completed; run it again with docker compose"
 	} else if w.planner.HasFinished() && !w.planner.HasPort {
-		reason = "it has no port and exited with code 0; if it should keep running, add to its service: restart: unless-stopped"
+		reason = "it has no port and exited with code 0; if it should keep running, " +
+			"add to its service: restart: unless-stopped"
 	}
 	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
 }
