@@ -316,6 +316,13 @@ func (h *historyCluster) restoreTwo(lostCalls int) {
 	h.restore(0, 1)
 	h.up(0, 1)
 	h.keep(1)
+	leader := h.nodes[h.waitForLeader()]
+	for _, kind := range kinds {
+		if leader.KindVersion(kind.Name) != kind.Version || leader.CommonEncoding() != raftcmd.Version {
+			h.t.Errorf("the absent node limits %s to version %d, and the encoding to %d", kind.Name,
+				leader.KindVersion(kind.Name), leader.CommonEncoding())
+		}
+	}
 }
 
 // restoreBesideOldNode restores nodes 0 and 1 while node 2 keeps running.

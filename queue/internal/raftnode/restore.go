@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
@@ -22,7 +24,7 @@ import (
 // If the backup is truncated, its reader must return an error other than io.EOF.
 //
 // Nodes record each other's progress, to detect a data directory that was replaced by an older copy. A
-// restored directory gets a new ID and none of these records, so that the restored nodes do not reject each
+// restored directory gets a new ID and no recorded progress, so that the restored nodes do not reject each
 // other as such copies. It begins a new history, which directories with later entries cannot join.
 func Restore(
 	dir, nodeName string, members []Member, index, term uint64, backup io.Reader, log *slog.Logger,
@@ -76,10 +78,30 @@ func Restore(
 	}
 	// New sequence numbers, which clients see as ETags, start above SequenceFloor, so that those issued after
 	// the backup was taken are not issued again.
-	return resetIdentity(dir, checksummedLog, disk.Identity{
+	identity := disk.Identity{
 		NodeName: nodeName, ClusterID: state.InstallationID(),
 		SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
-	})
+	}
+	if err := resetIdentity(dir, checksummedLog, identity); err != nil {
+		return err
+	}
+	return recordRestoredPeers(dir, nodeName, members)
+}
+
+// recordRestoredPeers records that the other members run this release, as a restore requires. One that stays down
+// would otherwise count as the oldest release, and the others would refuse jobs, data, streams and ordering keys.
+func recordRestoredPeers(dir, nodeName string, members []Member) error {
+	records := map[string]admission.PeerRecord{}
+	for _, member := range members {
+		if member.Name != nodeName {
+			records[member.Name] = admission.PeerRecord{EncodingVersion: raftcmd.Version, KindVersions: kindVersions()}
+		}
+	}
+	raw, err := encodePeerRecords(records)
+	if err != nil {
+		return fmt.Errorf("encoding the peer records: %w", err)
+	}
+	return disk.ReplaceFile(filepath.Join(dir, peersFile), raw)
 }
 
 // ReadState loads the state from a backup whose last log entry has the given index. scratchDir must be an
