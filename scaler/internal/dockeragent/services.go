@@ -129,7 +129,9 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	for _, service := range d.dependentServices(w, false) {
-		warnings = append(warnings, function.DependentServiceWarning(service))
+		if graph := d.serviceGraph(); !graph.services[graph.key(w.project, service)].IsOneShot {
+			warnings = append(warnings, function.DependentServiceWarning(service))
+		}
 	}
 	if len(warnings) == 0 {
 		return nil

@@ -123,10 +123,11 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 		r.FileKind = "a Compose file"
 		r.resolveCompose(ctx, root, source)
 		r.checkNestedAnnotations(root, "")
-		r.checkComposeDependsOn(services)
+		project := newComposeProject(root)
+		r.checkComposeDependsOn(project)
 		r.checkComposeAliases(services)
 		r.checkComposeSettings(services)
-		r.checkComposeProject(root)
+		r.checkComposeProject(project)
 	default:
 		r.checkNestedAnnotations(root, "")
 		r.checkKubernetesObject(root)

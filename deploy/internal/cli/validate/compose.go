@@ -37,33 +37,20 @@ func (r *Report) checkComposeSettings(servicesNode *yaml.Node) {
 // checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
 // function lists them in depends_on. Such a service connects to the function directly, which neither wakes it
 // nor keeps it awake, unless the function has a port on the edge.
-// servicesNode is the value of the Compose file's `services` key.
-func (r *Report) checkComposeDependsOn(servicesNode *yaml.Node) {
-	var services map[string]struct {
-		Image     string
-		Labels    yaml.Node
-		DependsOn yaml.Node `yaml:"depends_on"`
-	}
-	if servicesNode.Decode(&services) != nil {
-		return // leave it to Compose to report the malformed file
-	}
-	for _, name := range slices.Sorted(maps.Keys(services)) {
-		dependent := services[name]
-		labels := decodeStringMap(&dependent.Labels)
-		// Labels mark a service as a function or a job. Those and SlimFaas's own containers are exempt.
-		if function.IsFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(dependent.Image) {
+func (r *Report) checkComposeDependsOn(p *composeProject) {
+	for _, name := range slices.Sorted(maps.Keys(p.services)) {
+		dependent := p.services[name]
+		isManaged := dependent.Spec != nil || job.IsJob(p.labels(name)) ||
+			function.IsSlimFaasImage(p.field(name, "image").Value)
+		if isManaged || dependent.IsOneShot || isOneOffService(mappingValue(mappingValue(p.root, "services"), name)) {
 			continue
 		}
-		if isOneOffService(mappingValue(servicesNode, name)) {
-			continue
-		}
-		for _, dependencyName := range slices.Sorted(maps.Keys(decodeStringMap(&dependent.DependsOn))) {
-			dependency := services[dependencyName]
-			dependencyLabels := decodeStringMap(&dependency.Labels)
-			// Problems are ignored here: the spec is usable anyway, with defaults in place of invalid values.
-			spec, _ := function.Parse(dependencyName, dependencyLabels)
-			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 && len(spec.Listen) == 0 {
-				r.addWarning(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
+		dependsOn := p.field(name, "depends_on")
+		for _, dependency := range keysOf(dependsOn) {
+			spec := p.services[dependency].Spec
+			// A running service keeps its dependencies on private networks awake.
+			if spec != nil && spec.ReplicasMin == 0 && len(spec.Listen) == 0 && !p.isPrivate(dependency) {
+				r.addWarning(dependsOn.Line, dependency, function.DependentServiceWarning(name))
 			}
 		}
 	}

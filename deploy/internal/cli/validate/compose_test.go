@@ -132,3 +132,20 @@ services:
 		}
 	}
 }
+
+func TestMigrationIsNoReasonToWarn(t *testing.T) {
+	t.Parallel()
+	report, err := check(t, []byte(`services:
+  app:
+    labels: {SlimFaas/Function: "true", SlimFaas/DependsOn: databse}
+    depends_on: {migrate: {condition: service_completed_successfully}}
+  migrate: {depends_on: [database]}
+  database: {labels: {SlimFaas/Function: "true"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const dependencies = "depends on databse (not in this file; did you mean database?), database"
+	if len(report.Findings) > 0 || !strings.HasSuffix(report.Functions[0], dependencies) {
+		t.Errorf("got %q and %v", report.Functions, report.Findings)
+	}
+}

@@ -161,14 +161,16 @@ func (p *composeProject) describe(name string) string {
 	dependencies := p.dependencies(name)
 	for i, service := range dependencies {
 		dependencies[i] = p.functionName(service)
+		if _, ok := p.services[service]; !ok {
+			dependencies[i] += " (not in this file" + didYouMean(service, slices.Sorted(maps.Keys(p.services))) + ")"
+		}
 	}
 	list := cmp.Or(strings.Join(dependencies, ", "), "nothing")
 	return fmt.Sprintf("%s: %s; depends on %s", p.functionName(name), port, list)
 }
 
 // checkComposeProject describes each function, and warns about those that would not wake when they are needed.
-func (r *Report) checkComposeProject(root *yaml.Node) {
-	p := newComposeProject(root)
+func (r *Report) checkComposeProject(p *composeProject) {
 	isNeeded := map[string]bool{}
 	for name := range p.services {
 		for _, dependency := range p.dependencies(name) {
