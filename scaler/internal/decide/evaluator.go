@@ -288,8 +288,8 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 			warnings = append(warnings, "DependsOn lists "+name+", which has invalid annotations and is treated as ready")
 		case dep.ExitedSuccessfully:
 		case ev.staysStopped(dep) && dep.RequestedReplicas == 0:
-			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, or wake it. "+
-				"A call that wakes this function starts it too")
+			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, for "+
+				"example with `slimfaas wake "+name+"`. A call that wakes this function starts it too")
 			unready = append(unready, name)
 		case slices.Contains(dep.ReadyFor, f.Name), slices.Contains(dep.ReadyFor, "*"):
 			warnings = append(warnings, "DependsOn lists "+name+", whose port does not open, which delays each wake: give it "+
