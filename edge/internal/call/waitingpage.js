@@ -11,7 +11,7 @@ if (elapsed) {
   document.body.style.setProperty("--phase", `${start - Date.now()}ms`);
   const update = () => {
     sessionStorage.setItem(elapsed.id, JSON.stringify([start, Date.now()]));
-    elapsed.textContent = `Waiting for ${Math.round((Date.now() - start) / 1000)} s.`;
+    elapsed.textContent = `${Math.round((Date.now() - start) / 1000)} s elapsed.`;
   };
   update();
   setInterval(update, 250);
