@@ -14,14 +14,17 @@ import (
 // publish it for download.
 const notesFile = "notes.txt"
 
-// writeNotes writes the release notes: the behaviour changes from docs/operations/upgrade.md, and the commits since the
+// upgradeNotesPage has a section of steps for each earlier version, from the newest to the oldest.
+const upgradeNotesPage = "docs/reference/upgrade-notes.md"
+
+// writeNotes writes the release notes: the behaviour changes from upgradeNotesPage, and the commits since the
 // last release.
 func (r *release) writeNotes(ctx context.Context) error {
-	upgradeGuide, err := os.ReadFile(filepath.Join(r.root, "docs/operations/upgrade.md"))
+	upgradeNotes, err := os.ReadFile(filepath.Join(r.root, upgradeNotesPage))
 	if err != nil {
-		return fmt.Errorf("reading the upgrade guide: %w", err)
+		return fmt.Errorf("reading the upgrade notes: %w", err)
 	}
-	previousRelease, changes, err := latestChanges(string(upgradeGuide))
+	previousRelease, changes, err := latestChanges(string(upgradeNotes))
 	if err != nil {
 		return err
 	}
@@ -29,7 +32,7 @@ func (r *release) writeNotes(ctx context.Context) error {
 	tag, err := r.runCommand(ctx, nil, "git", "describe", "--tags", "--abbrev=0", "--match=v*",
 		"--exclude="+r.version, "HEAD")
 	if err == nil {
-		previousRelease = strings.TrimSpace(tag) // without an earlier tag, the commit from the upgrade guide is used
+		previousRelease = strings.TrimSpace(tag) // without an earlier tag, the commit from the upgrade notes is used
 	}
 	commits, err := r.runCommand(ctx, nil, "git", "log", "--no-merges", "--format=- %s", previousRelease+"..HEAD")
 	if err != nil {
@@ -42,36 +45,29 @@ func (r *release) writeNotes(ctx context.Context) error {
 		"\n\n## Commits since "+previousRelease+"\n\n"+commits)
 }
 
-// stepsHeader begins the upgrade guide's table of steps, whose rows are ordered from the newest version to the oldest.
-const stepsHeader = "| Coming from | What affects you | What to do |\n|---|---|---|\n"
-
-// latestChanges returns the newest version in the upgrade guide's table of steps, and a table of that version's rows.
-func latestChanges(upgradeGuide string) (previousRelease, changes string, err error) {
-	_, rows, _ := strings.Cut(upgradeGuide, stepsHeader)
-	firstCell, _, found := strings.Cut(rows, " | ")
+// latestChanges returns the newest version in the upgrade notes, and the text of its section.
+func latestChanges(upgradeNotes string) (previousRelease, changes string, err error) {
+	const headingPrefix = "\n## From "
+	_, sections, found := strings.Cut(upgradeNotes, headingPrefix)
 	if !found {
-		return "", "", fmt.Errorf("docs/operations/upgrade.md has no table that begins with %q", stepsHeader)
+		return "", "", fmt.Errorf("%s has no heading that begins with %q", upgradeNotesPage, headingPrefix)
 	}
-	var table strings.Builder
-	for row := range strings.Lines(rows) {
-		if strings.HasPrefix(row, firstCell+" | ") {
-			table.WriteString(row)
-		}
-	}
-	return strings.Trim(firstCell, "|` "), stepsHeader + strings.TrimSpace(table.String()), nil
+	newest, _, _ := strings.Cut(sections, headingPrefix)
+	version, text, _ := strings.Cut(newest, "\n")
+	return strings.Trim(version, "`"), strings.TrimSpace(text), nil
 }
 
 // relativeLink matches a Markdown link to another file of the repository.
 var relativeLink = regexp.MustCompile(`\]\(([^):]+)\)`)
 
-// makeLinksAbsolute rewrites the relative links of a text from docs/operations/upgrade.md. baseURL is the URL of the
+// makeLinksAbsolute rewrites the relative links of a text from upgradeNotesPage. baseURL is the URL of the
 // repository's root.
 func makeLinksAbsolute(text, baseURL string) string {
 	return relativeLink.ReplaceAllStringFunc(text, func(link string) string {
 		linkTarget := relativeLink.FindStringSubmatch(link)[1]
 		if strings.HasPrefix(linkTarget, "#") {
-			return "](" + baseURL + "docs/operations/upgrade.md" + linkTarget + ")"
+			return "](" + baseURL + upgradeNotesPage + linkTarget + ")"
 		}
-		return "](" + baseURL + path.Join("docs/operations", linkTarget) + ")"
+		return "](" + baseURL + path.Join(path.Dir(upgradeNotesPage), linkTarget) + ")"
 	})
 }

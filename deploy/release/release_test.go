@@ -173,22 +173,21 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 }
 
 func TestReleaseNotesUseNewestUpgradeSteps(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/operations/upgrade.md")
+	guide, err := os.ReadFile("../../" + upgradeNotesPage)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := latestChanges(string(guide)); err != nil {
 		t.Error(err)
 	}
-	since, changes, err := latestChanges("# Upgrade\n\n| `abc` | Another table |\n\n" + stepsHeader +
-		"| `abc` | [this](../overview.svg) | [that](#there) |\n" +
-		"| `abc` | [them](https://example.com/) | [Sibling](queue.md#clocks) |\n| `older` | Old | Old |\n")
+	since, changes, err := latestChanges("# Upgrade\n\n| Another | table |\n\n## From `abc`\n\n" +
+		"| [this](../overview.svg) | [that](#there) |\n" +
+		"| [them](https://example.com/) | [Sibling](queue.md#clocks) |\n\n## From `older`\n\n| Old | Old |\n")
 	if err != nil || since != "abc" {
 		t.Errorf("since %q, %v", since, err)
 	}
-	want := stepsHeader +
-		"| `abc` | [this](https://h/docs/overview.svg) | [that](https://h/docs/operations/upgrade.md#there) |\n" +
-		"| `abc` | [them](https://example.com/) | [Sibling](https://h/docs/operations/queue.md#clocks) |"
+	want := "| [this](https://h/docs/overview.svg) | [that](https://h/docs/reference/upgrade-notes.md#there) |\n" +
+		"| [them](https://example.com/) | [Sibling](https://h/docs/reference/queue.md#clocks) |"
 	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

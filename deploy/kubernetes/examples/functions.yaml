@@ -1,5 +1,5 @@
 # Example functions that use the demo image: kubectl apply -f deploy/kubernetes/examples/functions.yaml
-# replicas is omitted, as docs/operations/kubernetes.md advises. A new function starts awake, and sleeps after its idle
+# replicas is omitted, so that an apply does not reset it. A new function starts awake, and sleeps after its idle
 # timeout.
 apiVersion: apps/v1
 kind: Deployment

@@ -56,8 +56,7 @@ func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 	file := readDocsBlock(t, composePage, "## Add SlimFaas to the Compose file", "yaml")
 	commands := readDocsBlock(t, composePage, "## Start it and call the service", "sh")
-	yaml := strings.ReplaceAll(file, "your/shop", demoImage+"\n    pull_policy: never")
-	yaml = strings.ReplaceAll(yaml, "/var/run/docker.sock:", engineSocket()+":")
+	yaml := strings.ReplaceAll(file, "/var/run/docker.sock:", engineSocket()+":")
 	yaml = strings.ReplaceAll(yaml, `"300"`, `"3"`) // shorten the idle timeout
 	dir := filepath.Join(t.TempDir(), "shop")
 	if err := os.Mkdir(dir, 0o755); err != nil {

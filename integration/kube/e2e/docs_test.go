@@ -226,6 +226,10 @@ func TestGettingStartedCommands(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
 	p := openDocPage(t, gettingStartedPage, "", "")
+	// The example file also has subscribers and a private function, which the page does not call.
+	p.addBlocks("```sh\n" + `curl -i -X POST http://<node>:30021/async-function/hello/hello/world
+curl -i -X POST http://<node>:30021/publish-event/news/events -d '{"a":1}'
+curl -i http://<node>:30021/function/secret/hello/world` + "\n```")
 	p.skipCommand("kubectl delete -k deploy/kubernetes/overlays/demo", "later tests use the installation")
 	p.runCommand(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
 	p.runCommand(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
@@ -465,6 +469,9 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	}
 
 	operationsPage := openDocPage(t, "docs/operations/queue.md", "## On Kubernetes\n", "\n## ")
+	_, recovery, _ := strings.Cut(readRepoFile(t, "docs/operations/queue-recovery.md"),
+		"### Replace a volume on Kubernetes\n")
+	operationsPage.addBlocks(recovery)
 	operationsPage.placeholders = strings.NewReplacer("<installation id>",
 		strings.Fields(operationsPage.runCommand(t, queueStatusCommand))[1])
 	operationsPage.runBlock(t, "/queue backup")

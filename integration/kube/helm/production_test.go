@@ -26,6 +26,7 @@ const (
 	maintenancePage = "docs/operations/kubernetes-maintenance.md"
 	uninstallPage   = "docs/operations/uninstall.md"
 	operationsPage  = "docs/operations/queue.md"
+	recoveryPage    = "docs/operations/queue-recovery.md"
 	kubectlSystem   = "kubectl -n slimfaas-system "
 	queueStatusCmd  = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
 	apiKey          = "test-key-of-a-caller"
@@ -79,7 +80,7 @@ func TestHelmInProduction(t *testing.T) {
 	const volumeNameCmd = kubectlSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
 	containers, oldVolume := op.runShell(healthyContainerIDsCmd), op.runShell(volumeNameCmd)
 	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatusCmd))[1])
-	op.runDocBlock(operationsPage, "create configmap slimfaas-queue-rejoin")
+	op.runDocBlock(recoveryPage, "create configmap slimfaas-queue-rejoin")
 	op.waitForQueue(3)
 	if op.runShell(healthyContainerIDsCmd) != containers {
 		t.Error("replacing one volume restarted another node")
