@@ -50,7 +50,7 @@ func checkWellFormed(text string) error {
 
 var (
 	bareAnnotationsPattern = regexp.MustCompile(`^(#.*\n)*SlimFaas/`)
-	jobAnnotationPattern   = regexp.MustCompile(`(?m)^SlimFaas/(Job|NumberParallelJob|Schedules|ActiveDeadline)`)
+	jobAnnotationPattern   = regexp.MustCompile(`(?m)^SlimFaas/(Job|NumberParallelJob|Schedules|ActiveDeadline|Backoff)`)
 	// dependentAnnotations lists the annotations that have no effect without another, and an example of that one.
 	dependentAnnotations = [][2]string{
 		{"SlimFaas/AsyncExcept:", "SlimFaas/AsyncPaths: /hooks"},
