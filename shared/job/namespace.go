@@ -80,3 +80,26 @@ func ChooseNamespace(namespaces, callerNamespaces []string, ownNamespace string)
 	}
 	return -1
 }
+
+// ListedNames returns a function that converts a job's stored name to the one that users see: NAME.NAMESPACE while
+// another namespace has a job of that name, and otherwise NAME.
+func ListedNames(catalog *wire.JobConfigure) func(storedName string) string {
+	if catalog.GetBinding() == nil {
+		return func(storedName string) string { return storedName }
+	}
+	namespaces := map[string][]string{}
+	for _, config := range catalog.GetJobs() {
+		name := ShortName(config.GetName())
+		namespaces[name] = append(namespaces[name], config.GetNamespace())
+	}
+	return func(storedName string) string {
+		name := ShortName(storedName)
+		namespace := NamespaceOf(catalog.GetBinding(), storedName)
+		for _, other := range namespaces[name] {
+			if other != namespace {
+				return QualifiedName(name, namespace)
+			}
+		}
+		return name
+	}
+}

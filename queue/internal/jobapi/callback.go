@@ -73,7 +73,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 	if run.GetEndedUnixMs() == 0 {
 		run.EndedUnixMs = now.UnixMilli()
 	}
-	run.Job = jobfsm.ListedNames(jobCatalog)(run.GetJob())
+	run.Job = job.ListedNames(jobCatalog)(run.GetJob())
 	body, err := json.Marshal(job.StatusOf(run))
 	if err != nil { // cannot happen with strings and numbers
 		return nil, fmt.Errorf("encode a run's status: %w", err)

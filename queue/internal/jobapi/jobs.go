@@ -252,7 +252,7 @@ func (s *Service) FindRun(ctx context.Context, r *wire.GetJobRunRequest) (run *w
 		stored := state.Run(raftcmd.ID(r.GetId()))
 		if stored != nil && principalOf(r).canSeeRuns(state.Config(), stored.GetJob(), r.GetJob()) {
 			run = runSummary(stored)
-			run.Job = jobfsm.ListedNames(state.Config())(run.GetJob())
+			run.Job = job.ListedNames(state.Config())(run.GetJob())
 		}
 	})
 	return run, err
@@ -365,7 +365,7 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 	if err != nil {
 		return nil, err
 	}
-	listedName := jobfsm.ListedNames(catalog)
+	listedName := job.ListedNames(catalog)
 	for _, status := range resp.GetJobs() {
 		fillScheduleDetails(catalog, status.GetSchedules())
 		// Report an invalid callback as one of the job's problems. The callback's function can be looked up

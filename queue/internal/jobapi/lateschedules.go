@@ -44,7 +44,7 @@ func (s *Service) LateSchedules(now time.Time) []*wire.LateSchedule {
 		}
 	})
 	late := s.scheduleDueTimes.findLate(progressList, now)
-	listedName := jobfsm.ListedNames(s.jobCatalog())
+	listedName := job.ListedNames(s.jobCatalog())
 	for _, schedule := range late {
 		schedule.Job = listedName(schedule.GetJob())
 	}

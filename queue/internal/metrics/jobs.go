@@ -83,7 +83,7 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
 	if state == nil {
 		return snapshot
 	}
-	listedName := jobfsm.ListedNames(state.Config())
+	listedName := job.ListedNames(state.Config())
 	for _, jobConfig := range state.Config().GetJobs() {
 		// Start counters at 0, so that the first increase is visible.
 		snapshot.countsByJob[listedName(jobConfig.GetName())] = runCounts{}

@@ -578,3 +578,10 @@ func (s *State) Load(key, value []byte) error {
 	}
 	return nil
 }
+
+// Add adds other to c.
+func (c *Counts) Add(other Counts) {
+	for i, n := range other.counterFields() {
+		*c.counterFields()[i] += *n
+	}
+}
