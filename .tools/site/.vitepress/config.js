@@ -1,6 +1,18 @@
 import { base, outDir, repository, sections, sitePath } from "../layout.js";
 import { search } from "./search.js";
 
+// labelCells gives each cell the heading of its column, for the layout on phones.
+function labelCells(tokens) {
+  let headings = [];
+  let column = 0;
+  tokens.forEach((token, i) => {
+    if (token.type === "table_open") headings = [];
+    if (token.type === "th_open") headings.push(tokens[i + 1].children.map((child) => child.content).join(""));
+    if (token.type === "tr_open") column = 0;
+    if (token.type === "td_open") token.attrSet("data-label", headings[column++]);
+  });
+}
+
 export default {
   title: "SlimFaas",
   description: "A reverse proxy that scales idle services to zero",
@@ -17,6 +29,7 @@ export default {
     }],
   ],
   markdown: {
+    linkify: false, // "http://host:port" is no link
     attrs: { disable: true }, // the pages use braces as text
     languageAlias: { caddyfile: "nginx" },
     // The pages link to the anchors that GitHub makes.
@@ -26,6 +39,7 @@ export default {
       const wordBoundary = /(?<=\w{4}[_/]|[A-Za-z]{13}[a-z])(?=[A-Z])/g;
       md.renderer.rules.code_inline = (tokens, i) =>
         `<code v-pre>${md.utils.escapeHtml(tokens[i].content).replace(wordBoundary, "<wbr>")}</code>`;
+      md.core.ruler.push("label_cells", ({ tokens }) => labelCells(tokens));
     },
   },
   transformPageData(page) {

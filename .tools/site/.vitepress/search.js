@@ -7,7 +7,7 @@ export const search = {
     miniSearch: {
       options: {
         // A name such as ReplicasMin, EDGE_DRAIN or HTTP/3 is found both whole and by its words.
-        tokenize: (text) => (text.match(/http\/\d|\w+/gi) ?? []).flatMap((name) => {
+        tokenize: (text) => (text.replace(/back up/gi, "backup").match(/http\/\d|\w+/gi) ?? []).flatMap((name) => {
           const words = name.split(/[_/]+|(?<=[a-z])(?=[A-Z][a-z])/);
           return words.length > 1 && name !== "SlimFaas" ? [name, ...words] : [name];
         }),
@@ -38,10 +38,15 @@ export const search = {
         // An exact word outweighs its completions, and all words of a query outweigh one that is repeated.
         weights: { fuzzy: 0.15, prefix: 0.1 },
         bm25: { k: 0.6, b: 0.4, d: 0.5 },
-        // The references and the upgrade table mention nearly every word, and would displace the guides. They rank
-        // lower, except for the name of a setting, metric, annotation, command or problem.
-        boostDocument: (id, term, { title }) => {
-          if (!/\/reference\/|\/configuration\.html|#steps-by-version/.test(id)) return 1;
+        // A quick start or guide with the term in its title ranks first, so that broad searches find whole pages.
+        // The references mention nearly every word, and would displace the guides. They rank lower, except for the
+        // name of a setting, metric, annotation, command or problem.
+        boostDocument: (id, term, { title, titles }) => {
+          if (!/\/reference\/|\/configuration\.html/.test(id)) {
+            const isPageTopic = titles.length === 0 && title.toLowerCase().replace("back up", "backup").includes(term);
+            if (!isPageTopic) return 1;
+            return id.includes("/getting-started/") ? 3 : 2;
+          }
           if (term.includes("_")) return 1.3;
           return /\/(annotations|cli|problems)\.html/.test(id) && title.toLowerCase().includes(term) ? 1 : 0.7;
         },
