@@ -35,7 +35,7 @@ test-race: unit smoke integration-quick integration-race manual ## run all unit 
 test-long: integration-long ## run the long integration tests
 lint: linters ## run formatters, vet and linters, and check for broken references in docs and comments
 generate: protobuf docs ## regenerate code and reference pages
-up: compose-up ## run SlimFaas in containers (docs/guides/docker.md): EDGES=3 for three edges, each on its own port
+up: compose-up ## run SlimFaas in containers (docs/reference/docker.md): EDGES=3 for three edges, each on its own port
 down: compose-down ## stop the containers and keep their data; COMPOSE_DOWN=-v also removes the data
 
 list_targets = awk -F':.*\#\# ' 'FNR == 1 && NR > 1 { print FILENAME } /^[a-z0-9-]+:.*\#\# / { printf "  %-17s %s\n", $$1, $$2 }'

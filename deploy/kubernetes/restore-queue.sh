@@ -22,7 +22,7 @@ nodes=$(echo "$members" | tr , '\n' | cut -d= -f1)
 count=$(echo "$nodes" | grep -c .) || { echo "the StatefulSet slimfaas-queue has no QUEUE_MEMBERS" >&2; exit 1; }
 
 if [ "$backup" = --salvage ] && [ "$count" -ne 1 ]; then
-  echo "--salvage is for a single node. This queue has $count, so replace the damaged volume (docs/operations/queue.md)." >&2
+  echo "--salvage is for a single node. This queue has $count, so replace the damaged volume (docs/operations/queue-recovery.md)." >&2
   exit 1
 fi
 

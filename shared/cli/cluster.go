@@ -68,7 +68,8 @@ state, and the leading scaler, which sets replica counts.`,
 			for _, edge := range cluster.Edges {
 				edges = append(edges, edge.Name)
 			}
-			const noLeader = "none; run `queue status` on a queue node (" + repositoryURL + "docs/operations/queue.md)"
+			const noLeader = "none; run `queue status` on a queue node (" + repositoryURL +
+				"docs/operations/queue-recovery.md)"
 			return PrintTable(c.OutOrStdout(), [][]string{
 				{"endpoint", e.url},
 				{"installation", cluster.Installation},

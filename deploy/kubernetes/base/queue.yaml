@@ -1,5 +1,5 @@
 # Three queue nodes, which are the Raft members. Changing replicas does not add or remove members
-# (docs/operations/queue.md).
+# (docs/operations/kubernetes-maintenance.md).
 apiVersion: v1
 kind: Service
 metadata: {name: slimfaas-queue}
@@ -60,7 +60,7 @@ spec:
             - {name: QUEUE_MEMBERS, value: "slimfaas-queue-0=slimfaas-queue-0.slimfaas-queue:3262:3263:6222,slimfaas-queue-1=slimfaas-queue-1.slimfaas-queue:3262:3263:6222,slimfaas-queue-2=slimfaas-queue-2.slimfaas-queue:3262:3263:6222"}
             - {name: QUEUE_SECRETS_DIR, value: /secrets}
             - {name: GOMEMLIMIT, value: 1300MiB}
-            # The ConfigMap exists only while a lost volume is replaced (docs/operations/queue.md). Creating it restarts no pod.
+            # The ConfigMap exists only while a lost volume is replaced (docs/operations/queue-recovery.md). Creating it restarts no pod.
             - {name: QUEUE_REJOIN, valueFrom: {configMapKeyRef: {name: slimfaas-queue-rejoin, key: installation, optional: true}}}
           ports:
             - {name: raft, containerPort: 3262}

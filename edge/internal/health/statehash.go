@@ -39,7 +39,7 @@ func findStateMismatch(in *Installation) []Issue {
 	if len(outvoted) > 0 {
 		issue.Text = fmt.Sprintf("The queue's state on %s differs from that of the majority.", joinNames(outvoted))
 		issue.Remedy = fmt.Sprintf("Stop %s and run `queue rejoin` there, one node at a time. "+
-			"It keeps the old data in a subdirectory (docs/operations/queue.md).", joinNames(outvoted))
+			"It keeps the old data in a subdirectory (docs/operations/queue-recovery.md).", joinNames(outvoted))
 	}
 	return []Issue{issue}
 }

@@ -111,7 +111,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 	}
 	if dirReport := report.Directory; err == nil && dirReport != nil && len(dirReport.Problems) > 0 {
 		return fmt.Errorf("found problems in %s; to repair them, see "+
-			"https://github.com/slimfaas/slimfaas/blob/main/docs/operations/queue.md", dirReport.Path)
+			"https://github.com/slimfaas/slimfaas/blob/main/docs/operations/queue-recovery.md", dirReport.Path)
 	}
 	return err
 }

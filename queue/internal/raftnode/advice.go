@@ -25,7 +25,7 @@ func onlyCopyAdvice(dir, nodeName string, configuredNames []string) string {
 	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
 	return fmt.Sprintf("The data directory may be the only copy: do not delete it. Stop the node, save what is intact "+
 		"with `%[1]s backup --salvage %[2]s %[3]s`, which prints what is lost, and then run "+
-		"`%[4]s %[1]s restore --move-aside --data-dir %[2]s %[3]s` (docs/operations/queue.md)",
+		"`%[4]s %[1]s restore --move-aside --data-dir %[2]s %[3]s` (docs/operations/queue-recovery.md)",
 		program, quote(dir), quote(filepath.Join(dir, "salvaged.backup")), env)
 }
 

@@ -353,13 +353,13 @@ func RejoinAdvice(cluster string) string {
 	}
 	return "To move the directory's contents aside and copy the data from the other nodes, run `queue rejoin " +
 		cluster + "` on this node, or start it with a new, empty data directory and QUEUE_REJOIN set to that ID " +
-		"(docs/operations/queue.md)"
+		"(docs/operations/queue-recovery.md)"
 }
 
 // joinAdvice returns the instructions for a node that the cluster does not know.
 func joinAdvice(name string) string {
 	return "The cluster has no member " + name + ": to add this node under a new name, start it with QUEUE_JOIN=true " +
-		"and an empty data directory, and run `queue add` on a member (docs/operations/queue.md)"
+		"and an empty data directory, and run `queue add` on a member (docs/reference/queue.md)"
 }
 
 // Reasons for rejecting a Raft message.
