@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // clusterCommand returns the `cluster` command, which lists the processes of an installation: the queue
@@ -37,30 +39,13 @@ state, and the leading scaler, which sets replica counts.`,
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			var cluster struct {
-				// Installation identifies this deployment of SlimFaas.
-				Installation string `json:"Installation"`
-				Queue        struct {
-					Leader  string `json:"Leader"`
-					Members []struct {
-						Name  string `json:"Name"`
-						Voter bool   `json:"Voter"`
-					} `json:"Members"`
-				} `json:"Queue"`
-				Scaler struct {
-					Leader string `json:"Leader"`
-				} `json:"Scaler"`
-				Edges []struct {
-					Name    string `json:"Name"`
-					Address string `json:"Address"`
-				} `json:"Edges"`
-			}
+			var cluster procstatus.Cluster
 			if err := json.Unmarshal(resp, &cluster); err != nil {
 				return fmt.Errorf("decoding the cluster status: %w", err)
 			}
 			var nodes, edges []string
 			for _, member := range cluster.Queue.Members {
-				if !member.Voter {
+				if !member.IsVoter {
 					member.Name += " (non-voter)"
 				}
 				nodes = append(nodes, member.Name)

@@ -9,7 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // doctorPath is the URL path for the checks. An older edge ignores "checks" and returns only its health issues.
@@ -23,26 +25,7 @@ const (
 )
 
 // doctorResponse is the response to a GET of doctorPath.
-type doctorResponse struct {
-	Version string      `json:"Version"` // the output of `edge version`
-	Issues  []edgeIssue `json:"Troubles"`
-	Checks  []edgeCheck `json:"Checks"`
-}
-
-type edgeCheck struct {
-	Name      string      `json:"Name"`
-	Summary   string      `json:"Summary"`
-	Unchecked []string    `json:"Unchecked"`
-	Issues    []edgeIssue `json:"Troubles"`
-	Notes     []edgeIssue `json:"Notes"`
-}
-
-type edgeIssue struct {
-	healthIssue
-	Kind     string `json:"Kind"`
-	Function string `json:"Function"`
-	Job      string `json:"Job"`
-}
+type doctorResponse procstatus.Overview
 
 // doctorReport is the output of `doctor --json`.
 type doctorReport struct {
@@ -99,7 +82,7 @@ one about a stream that nobody reads, is not a problem.`,
 			}
 			report := doctorReport{URL: e.url}
 			for _, check := range response.allChecks(obs.Version) {
-				report.Checks = append(report.Checks, check.evaluate(*ignored))
+				report.Checks = append(report.Checks, evaluateCheck(check, *ignored))
 			}
 			if !*asJSON {
 				report.print(c.OutOrStdout(), c.Root())
@@ -117,38 +100,39 @@ one about a stream that nobody reads, is not a problem.`,
 
 // allChecks returns the edge's checks, with the comparison of its version with the command's added. For an
 // older edge, it makes checks of what that reports.
-func (r doctorResponse) allChecks(commandVersion string) []edgeCheck {
+func (r doctorResponse) allChecks(commandVersion string) []function.Check {
 	checks := r.Checks
 	if checks == nil {
 		tooOld := []string{"The edge's release is too old to report this."}
-		checks = []edgeCheck{
+		checks = []function.Check{
 			{Name: "versions", Unchecked: []string{"The edge's release is too old to report the other programs' versions."}},
 			{Name: "health", Summary: "the edge reports no problem", Issues: r.Issues},
 			{Name: "annotations", Unchecked: []string{"The edge's release is too old to report misspelt annotations."}},
 		}
 		for _, name := range []string{"disk", "clocks", "certificates", "permissions", "security"} {
-			checks = append(checks, edgeCheck{Name: name, Unchecked: tooOld})
+			checks = append(checks, function.Check{Name: name, Unchecked: tooOld})
 		}
 	}
 	words := strings.Fields(r.Version)
-	i := slices.IndexFunc(checks, func(check edgeCheck) bool { return check.Name == "versions" })
+	i := slices.IndexFunc(checks, func(check function.Check) bool { return check.Name == "versions" })
 	if i >= 0 && len(words) > 1 && words[1] != commandVersion {
-		checks[i].Issues = append(checks[i].Issues, edgeIssue{Kind: "command-version", healthIssue: healthIssue{
+		checks[i].Issues = append(checks[i].Issues, function.Issue{
+			Kind:   "command-version",
 			Text:   fmt.Sprintf("This command is version %s, but the edge runs %s.", commandVersion, words[1]),
-			Cause:  "Some commands and flags work only if both have the same version.",
+			Reason: "Some commands and flags work only if both have the same version.",
 			Remedy: "Install the command of the edge's version, or upgrade and restart the installation.",
-		}})
+		})
 	}
 	return checks
 }
 
-// evaluate determines the check's status, leaving out the problems of the ignored kinds.
-func (c edgeCheck) evaluate(ignoredKinds []string) doctorCheck {
+// evaluateCheck determines the check's status, leaving out the problems of the ignored kinds.
+func evaluateCheck(c function.Check, ignoredKinds []string) doctorCheck {
 	check := doctorCheck{
 		Name: c.Name, Status: checkPassed, Unchecked: append([]string{}, c.Unchecked...), Problems: []doctorProblem{},
 	}
 	for _, issue := range c.Issues {
-		if slices.Contains(ignoredKinds, issue.Kind) {
+		if slices.Contains(ignoredKinds, string(issue.Kind)) {
 			check.Ignored++
 			continue
 		}
@@ -157,14 +141,14 @@ func (c edgeCheck) evaluate(ignoredKinds []string) doctorCheck {
 			severity = "critical"
 		}
 		check.Problems = append(check.Problems, doctorProblem{
-			Kind: issue.Kind, Severity: severity, Function: issue.Function, Job: issue.Job,
-			Text: issue.Text, Reason: issue.Cause, Remedy: issue.Remedy,
+			Kind: string(issue.Kind), Severity: severity, Function: issue.Function, Job: issue.Job,
+			Text: issue.Text, Reason: issue.Reason, Remedy: issue.Remedy,
 		})
 	}
 	for _, note := range c.Notes {
-		if !slices.Contains(ignoredKinds, note.Kind) {
+		if !slices.Contains(ignoredKinds, string(note.Kind)) {
 			check.Notes = append(check.Notes, doctorProblem{
-				Kind: note.Kind, Severity: "note", Text: note.Text, Reason: note.Cause, Remedy: note.Remedy,
+				Kind: string(note.Kind), Severity: "note", Text: note.Text, Reason: note.Reason, Remedy: note.Remedy,
 			})
 		}
 	}

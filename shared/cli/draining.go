@@ -83,7 +83,7 @@ func (p *drainProgress) print(state *explanation) {
 		p.waitingSince = time.Now()
 	}
 	quietFor := quietWait
-	if state.Activity.RunningAsync+state.Activity.AwaitingCallback > 0 {
+	if state.Inputs.Running+state.Inputs.AwaitingCallback > 0 {
 		quietFor = quietAsyncWait
 	}
 	switch {

@@ -5,17 +5,11 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
-// explainedPort is an edge port of a function, with the edges that do and do not listen on it.
-type explainedPort struct {
-	portview.Port
-	OpenOn   []string `json:"OpenOn"`
-	ClosedOn []string `json:"ClosedOn"`
-}
-
-// describe returns the port with its target, its callers and its options, and says so if an edge lacks it.
-func (p explainedPort) describe() string {
+// describePort returns the port with its target, its callers and its options, and says so if an edge lacks it.
+func describePort(p procstatus.PortStatus) string {
 	head := p.String()
 	if p.Service != "" {
 		head = fmt.Sprintf("Service %s (edge port %d)", head, p.Port.Port)
@@ -49,7 +43,7 @@ func (p explainedPort) describe() string {
 
 func (result *explanation) describePorts() (lines []string) {
 	for _, port := range result.Ports {
-		lines = append(lines, port.describe())
+		lines = append(lines, describePort(port))
 	}
 	return lines
 }

@@ -80,7 +80,7 @@ func (result *explanation) describeState(listedState string) string {
 		return "is misconfigured"
 	case result.Replicas.Draining > 0 && slices.ContainsFunc(result.WaitingFor, describesOpenCalls):
 		return "is draining"
-	case result.Replicas.Desired > 0:
+	case result.Replicas.Requested > 0:
 		return "is not ready"
 	case result.Replicas.Draining > 0: // for example, until a callback arrives or an idle check passes
 		return "is draining"
@@ -99,20 +99,20 @@ func (result *explanation) describeCause(listedState string) string {
 
 // failsToStart reports whether the function should be awake, but is not ready for a known reason.
 func (result *explanation) failsToStart(listedState string) bool {
-	isDown := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Desired > 0
+	isDown := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Requested > 0
 	return isDown && result.Pause == nil && len(result.NotReadyReasons) > 0
 }
 
 // describeNext says what happens to the function next.
 func (result *explanation) describeNext(listedState string) string {
-	next, minReplicas := result.ChangeCondition, result.Activity.MinReplicas
+	next, minReplicas := result.WhatWouldChangeIt, result.Inputs.ReplicasMin
 	if sleepsIn := formatSleepsIn(result.sleepsInMs(), 0); sleepsIn != "" {
 		next = sleepsIn + " unless it is called"
 		if result.IdleCheck != nil {
 			next += " or busy"
 		}
 	}
-	if result.Reason == function.ReasonIdle && minReplicas > 0 && result.Replicas.Desired <= minReplicas {
+	if result.Reason == function.ReasonIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
 		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
 	}
 	if listedState == "Crashing" && result.Pause == nil {
@@ -126,17 +126,15 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	rows.add("Listens on", result.describePorts()...)
 	rows.add("Command", result.Command)
 	rows.add("Image", result.Images...)
-	if seconds := result.Activity.IdleTimeoutSeconds; seconds != nil {
-		rows.add("Idle timeout", formatDuration(time.Duration(*seconds)*time.Second))
-	}
+	rows.add("Idle timeout", formatDuration(time.Duration(result.Inputs.IdleTimeoutSeconds)*time.Second))
 	if check := result.IdleCheck; check != nil {
 		rows.add("Idle check", check.Rule)
 		rows.add("Last result", check.Results...)
 	}
-	rows.add("Min replicas", strconv.Itoa(result.Activity.MinReplicas))
-	rows.add("Depends on", cmp.Or(strings.Join(result.Activity.DependsOn, ", "), "none"))
-	rows.add("Wake group", result.Activity.WakeGroup)
-	rows.add("Wakes at", result.Activity.WakeSchedule)
+	rows.add("Min replicas", strconv.Itoa(result.Inputs.ReplicasMin))
+	rows.add("Depends on", cmp.Or(strings.Join(result.Inputs.DependsOn, ", "), "none"))
+	rows.add("Wake group", result.Inputs.WakeGroup)
+	rows.add("Wakes at", result.Inputs.WakeSchedule)
 	rows.add("Next", next)
 	return rows
 }
@@ -146,9 +144,9 @@ func (result *explanation) problemRows(
 ) (rows labeledRows, commands []string) {
 	// The first line of the output already says that a function fails to start, and why.
 	isInFirstLine := result.failsToStart(listed.State)
-	isStartIssue := listed.Trouble == crashingIssueKind || listed.Trouble == slowStartIssueKind
-	if listed.Trouble != deadLettersIssueKind && (!isInFirstLine || !isStartIssue) {
-		rows.add("Health", listed.TroubleText)
+	isStartIssue := listed.IssueKind == crashingIssueKind || listed.IssueKind == slowStartIssueKind
+	if listed.IssueKind != deadLettersIssueKind && (!isInFirstLine || !isStartIssue) {
+		rows.add("Health", listed.IssueText)
 	}
 	rows.add("Error", result.Problems...)
 	if !isInFirstLine || len(result.NotReadyReasons) > 1 {
@@ -166,25 +164,25 @@ func (result *explanation) problemRows(
 }
 
 func (result *explanation) detailRows(listedState string) (rows labeledRows) {
-	activity := &result.Activity
-	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Desired, "ready", result.Replicas.Ready,
+	activity := &result.Inputs
+	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Requested, "ready", result.Replicas.Ready,
 		"starting", result.Replicas.Starting, "draining", result.Replicas.Draining))
 	if result.failsToStart(listedState) && result.Reason != function.ReasonIdle {
 		rows.add("Reason", function.DisplayReason(result.Reason))
 	}
-	rows.add("Scaled by", result.ExternalAutoscaler)
+	rows.add("Scaled by", result.ScaledBy)
 	if activity.Connections > 0 {
 		rows.add("TCP connections", strconv.Itoa(activity.Connections))
 	}
-	streams, streamLabel := max(activity.OpenStreams-activity.Connections, 0), "open streams or WebSockets"
+	streams, streamLabel := max(activity.Streams-activity.Connections, 0), "open streams or WebSockets"
 	if streams == 1 {
 		streamLabel = "open stream or WebSocket"
 	}
 	calls := formatLabeledCounts(
-		"running", max(activity.InFlightSyncCalls-activity.OpenStreams, 0)+activity.EventDeliveries,
-		streamLabel, streams, "waiting for a replica", activity.AwaitingReplica,
-		"queued", activity.QueuedAsync, "waiting for a retry", activity.AwaitingRetry,
-		"waiting for a callback", activity.AwaitingCallback,
+		"running", max(activity.InFlight-activity.Streams, 0)+activity.Deliveries,
+		streamLabel, streams, "waiting for a replica", activity.Pending,
+		"queued", int(activity.Queued), "waiting for a retry", int(activity.Delayed),
+		"waiting for a callback", int(activity.AwaitingCallback),
 	)
 	// These counts leave out the calls that wait for the rate, which the row "Rate limit" has.
 	if calls == "none" && result.RateLimit != "" && activity.NextAttemptInMs != nil {
@@ -192,7 +190,7 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	}
 	rows.add("Calls", calls)
 	rows.add("Held open by", result.describeHolders())
-	rows.add("Async calls", result.AsyncThrottleReason)
+	rows.add("Async calls", result.AsyncLimitNote)
 	rows.add("Rate limit", result.RateLimit)
 	rows.add("Ordering keys", result.OrderingKeys...)
 	rows.add("Next attempt", result.describeNextAttempt())
@@ -204,13 +202,13 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	for _, cut := range slices.Backward(result.Cuts) {
 		rows.add("Cut", formatDuration(time.Duration(cut.AgoMs)*time.Millisecond)+" ago: "+cut.Detail)
 	}
-	rows.add("Port", result.PortExplanation)
+	rows.add("Port", result.Port)
 	return rows
 }
 
 // describeNextAttempt says when the next delayed call is due, or what a due one waits for.
 func (result *explanation) describeNextAttempt() string {
-	switch activity := &result.Activity; {
+	switch activity := &result.Inputs; {
 	case activity.NextAttemptInMs == nil:
 		return ""
 	case *activity.NextAttemptInMs > 0:
@@ -219,10 +217,10 @@ func (result *explanation) describeNextAttempt() string {
 		return "due, but no replica is ready"
 	case result.RateLimit != "":
 		return "as soon as the rate limit and the concurrency limits allow"
-	case activity.RunningAsync+activity.AwaitingCallback > 0:
-		return "due, behind " + pluralize(activity.RunningAsync+activity.AwaitingCallback, "call") +
+	case activity.Running+activity.AwaitingCallback > 0:
+		return "due, behind " + pluralize(activity.Running+activity.AwaitingCallback, "call") +
 			" in progress (concurrency is limited, and calls lost in a crash are retried one at a time)"
-	case result.AsyncThrottleReason != "":
+	case result.AsyncLimitNote != "":
 		return "due, but the function has responded that it is busy"
 	}
 	return "due now"
@@ -237,8 +235,8 @@ func (result *explanation) describeHolders() string {
 			parts = append(parts, "and others (see --json)")
 			break
 		}
-		parts = append(parts, fmt.Sprintf("%s (%s, for %s)", holder.Address, pluralize(holder.Connections, "connection"),
-			formatDuration(time.Duration(holder.OpenForMs)*time.Millisecond)))
+		parts = append(parts, fmt.Sprintf("%s (%s, for %s)", holder.Address,
+			pluralize(int(holder.Connections), "connection"), formatDuration(time.Duration(holder.OpenForMs)*time.Millisecond)))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -249,7 +247,7 @@ func (result *explanation) addScalingRows(rows *labeledRows) {
 		return
 	}
 	if scaling.SuggestOnly {
-		rows.add("Recommended", pluralize(scaling.ReplicasAfterLimits, "replica"))
+		rows.add("Recommended", pluralize(scaling.Replicas, "replica"))
 	}
 	for _, signal := range scaling.Signals {
 		rows.add(signal.Name, signal.Formula, signal.UnknownReason)

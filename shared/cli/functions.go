@@ -170,7 +170,7 @@ func (e *Edge) watchFunctions(ctx context.Context, c *cobra.Command, name string
 		}
 		functions := []Function{}
 		for i := range o.Functions {
-			functions = append(functions, o.Functions[i].Function)
+			functions = append(functions, o.Functions[i].brief())
 		}
 		return PrintJSON(w, functions)
 	}

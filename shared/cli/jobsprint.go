@@ -9,26 +9,14 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // printJobExplanation prints the response of /explain/job, after addJobHistory.
 func printJobExplanation(out io.Writer, resp []byte, programName string) error {
 	var result struct {
 		jobHistory
-		Job             string `json:"Job"`
-		Reason          string `json:"Reason"`
-		Running         int    `json:"Running"`
-		Queued          int    `json:"Queued"`
-		MaxParallelRuns int    `json:"NumberParallelJob"`
-		// AwaitedFunctions are the job's dependencies that must become ready before a run can start.
-		AwaitedFunctions []string `json:"Awaited"`
-		Problems         []string `json:"Problems"`
-		Runs             []struct {
-			ID         string `json:"ID"`
-			Name       string `json:"Name"`
-			State      string `json:"State"`
-			WaitReason string `json:"Why"`
-		} `json:"Runs"`
+		procstatus.JobExplanation
 	}
 	if err := json.Unmarshal(resp, &result); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
@@ -36,7 +24,7 @@ func printJobExplanation(out io.Writer, resp []byte, programName string) error {
 	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
 	rows := [][]string{
 		{"  Runs:", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
-		{"  Parallelism:", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
+		{"  Parallelism:", strconv.Itoa(result.NumberParallelJob) + " (NumberParallelJob)"},
 	}
 	for _, schedule := range result.Schedules {
 		rows = append(rows, []string{"  Schedule:", schedule.String() + ", " + schedule.describeNextRun()})
@@ -44,12 +32,12 @@ func printJobExplanation(out io.Writer, resp []byte, programName string) error {
 	if run := result.LastRun; run != nil {
 		rows = append(rows, []string{"  Last run:", run.describe()})
 	}
-	for _, function := range result.AwaitedFunctions {
+	for _, function := range result.UnreadyDependencies {
 		rows = append(rows, []string{"  Waiting for:", function})
 	}
 	for _, run := range result.Runs {
-		if run.WaitReason != "" {
-			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.WaitReason})
+		if run.Reason != "" {
+			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.Reason})
 		}
 	}
 	for _, problem := range append(result.Problems, result.problems()...) {

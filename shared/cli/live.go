@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // liveIdleTimeout is how long the /live stream may be silent. A healthy edge sends a message every second.
@@ -23,11 +25,11 @@ var errStreamIdle = errors.New("the edge stopped sending updates")
 // stream that feeds the dashboard. Each message of the stream is decoded into a liveState too, and holds only
 // what changed. A liveState is immutable.
 type liveState struct {
-	NowUnixMs        int64          `json:"Now"`
-	System           *liveSystem    `json:"System"`
-	Issues           []healthIssue  `json:"Troubles"` // nil if the edge is too old to report issues
-	Functions        []liveFunction `json:"Functions"`
-	RemovedFunctions []string       `json:"Gone"`
+	NowUnixMs        int64            `json:"Now"`
+	System           *liveSystem      `json:"System"`
+	Issues           []function.Issue `json:"Troubles"` // nil if the edge is too old to report issues
+	Functions        []liveFunction   `json:"Functions"`
+	RemovedFunctions []string         `json:"Gone"`
 }
 
 // liveSystem is the part of a /live message that describes SlimFaas itself.

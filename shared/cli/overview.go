@@ -17,62 +17,43 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // overviewPath is the URL path that lists the functions together with the current health issues, which the
 // API calls troubles. The issues are omitted by older edges and for callers that are not operators.
 const overviewPath = "/?troubles"
 
-// Values of a function's Trouble, which is the kind of its worst problem.
+// Values of a function's IssueKind, which is the kind of its worst problem.
 const (
 	crashingIssueKind    = "crashing"
 	slowStartIssueKind   = "slow-start"
 	deadLettersIssueKind = "dead-letters"
 )
 
-// healthIssue is a problem that the edge has detected, described for users.
-type healthIssue struct {
-	// Severity is "bad" for the most serious issues.
-	Severity string `json:"Tone"`
-	Text     string `json:"Text"`
-	Cause    string `json:"Why"`
-	Remedy   string `json:"Do"`
-
-	// Function and Job are empty if the issue is not about a single function or job.
-	Function string `json:"Function,omitempty"`
-	Job      string `json:"Job,omitempty"`
-}
-
 // overview is the response to a GET of overviewPath.
 type overview struct {
-	Version   string           `json:"Version"` // empty for external callers
-	NowUnixMs int64            `json:"Now"`
+	procstatus.Overview
+	// Functions replaces the embedded list, in order to keep the text of each entry.
 	Functions []listedFunction `json:"Functions"`
-	Issues    []healthIssue    `json:"Troubles"`
 
 	edgeURL string
 }
 
-// listedFunction is a Function with the details that only operators get.
+// listedFunction is an entry of an overview.
 type listedFunction struct {
-	Function
-	// Address is where users reach the function. Each field is empty if the edge does not know it.
-	Address struct {
-		Port int    `json:"Port"`
-		Host string `json:"Host"`
-		TLS  bool   `json:"TLS"`
-	} `json:"Address"`
-	SleepsAtUnixMs int64  `json:"SleepsAt"`
-	DeadLetters    uint64 `json:"DeadLetters"`
-	BlockedCalls   uint64 `json:"Blocked"` // async calls that wait for their ordering keys
-	Warning        string `json:"Warning"` // the first warning about its annotations
-
-	Ports       []portview.Port `json:"Ports"`
-	TCPOnly     bool            `json:"TCPOnly"` // it has no HTTP routes
-	Connections int             `json:"Connections"`
-	Unreachable string          `json:"Unreachable"` // why edges cannot call it
+	procstatus.ListedFunction
 
 	raw json.RawMessage // the entry as the edge sent it
+}
+
+// brief returns the entry without its details, some of which change with every call.
+func (f *listedFunction) brief() Function {
+	return Function{
+		Name: f.Name, State: f.State, Reason: f.Reason, Visibility: f.Visibility, PodType: f.PodType,
+		NumberReady: f.NumberReady, NumberRequested: f.NumberRequested, Paused: f.Paused,
+		Trouble: string(f.IssueKind), TroubleText: f.IssueText,
+	}
 }
 
 // UnmarshalJSON decodes an entry, and keeps its text for --json.
@@ -89,7 +70,7 @@ func (e *Edge) fetchOverview(ctx context.Context, name string) (*overview, error
 	err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, o)
 	if name != "" {
 		o.Functions = slices.DeleteFunc(o.Functions, func(f listedFunction) bool { return f.Name != name })
-		o.Issues = slices.DeleteFunc(o.Issues, func(issue healthIssue) bool {
+		o.Issues = slices.DeleteFunc(o.Issues, func(issue function.Issue) bool {
 			return cmp.Or(issue.Function, issue.Job, name) != name
 		})
 	}
@@ -169,10 +150,10 @@ func (o *overview) functionRows() [][]string {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), function.DisplayReason(f.Reason), "-")
-		if f.BlockedCalls > 0 && f.Trouble == "" {
+		if f.BlockedCalls > 0 && f.IssueKind == "" {
 			reason = pluralize(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
 		}
-		reason = prefixWithProblem(reason, f.Name, f.TroubleText, f.Warning)
+		reason = prefixWithProblem(reason, f.Name, f.IssueText, f.Warning)
 		if f.needsExplanation() {
 			reason = truncate(reason, maxProblemWidth)
 		}
@@ -190,7 +171,7 @@ func (o *overview) functionRows() [][]string {
 func (f *listedFunction) describePorts() string {
 	text := cmp.Or(portview.Join(f.Ports), "-")
 	if f.Connections > 0 {
-		text += ", " + pluralize(f.Connections, "connection")
+		text += ", " + pluralize(int(f.Connections), "connection")
 	}
 	return text
 }
@@ -210,7 +191,7 @@ func prefixWithProblem(reason, name, issueText, warning string) string {
 
 // needsExplanation reports whether `explain` would tell the user more about a possible problem of f.
 func (f *listedFunction) needsExplanation() bool {
-	if f.Trouble != "" && f.Trouble != deadLettersIssueKind {
+	if f.IssueKind != "" && f.IssueKind != deadLettersIssueKind {
 		return true
 	}
 	if f.State == "Starting" && f.Reason == function.ReasonIdle { // an ordinary start that no call waits for
@@ -230,7 +211,7 @@ func (o *overview) print(out io.Writer, programName string) error {
 	}
 	for _, issue := range o.Issues {
 		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",
-			printable.Escape(issue.Text), printable.Escape(issue.Cause), printable.Escape(issue.Remedy))
+			printable.Escape(issue.Text), printable.Escape(issue.Reason), printable.Escape(issue.Remedy))
 	}
 	const maxHints = 5
 	var hints []string
@@ -238,13 +219,13 @@ func (o *overview) print(out io.Writer, programName string) error {
 		f := &o.Functions[i]
 		hint := ""
 		switch {
-		case slices.ContainsFunc(o.Issues, func(issue healthIssue) bool { return issue.Function == f.Name }) &&
-			f.Warning == "" && f.Trouble != deadLettersIssueKind:
+		case slices.ContainsFunc(o.Issues, func(issue function.Issue) bool { return issue.Function == f.Name }) &&
+			f.Warning == "" && f.IssueKind != deadLettersIssueKind:
 			continue // the issue has a remedy
 		case f.needsExplanation():
 			hint = f.Name + " is not ready: " + function.DisplayReason(f.Reason)
-			if f.TroubleText != "" {
-				hint = f.TroubleText
+			if f.IssueText != "" {
+				hint = f.IssueText
 			}
 		case f.Warning != "":
 			hint = f.Name + " has a warning: " + f.Warning

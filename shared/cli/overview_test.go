@@ -24,7 +24,9 @@ func TestFunctionURL(t *testing.T) {
 		if err := json.Unmarshal([]byte(`{"Name":"f","Address":`+c.address+`}`), &f); err != nil {
 			t.Fatal(err)
 		}
-		if got := (&overview{edgeURL: c.edgeURL, Version: c.version}).functionURL(&f); got != c.want {
+		listing := overview{edgeURL: c.edgeURL}
+		listing.Version = c.version
+		if got := listing.functionURL(&f); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

@@ -128,7 +128,7 @@ func (e *Edge) waitUntilReplicasStopped(
 			return fmt.Errorf("%s was resumed before its replicas had stopped", name)
 		default:
 			progress.print(&state)
-			if state.Pause.ReplicasStopped {
+			if state.Pause.Stopped {
 				return nil
 			}
 		}

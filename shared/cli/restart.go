@@ -41,32 +41,28 @@ its replacement. The command returns when no old replica receives calls any more
 			name := args[0]
 			progress := newDrainProgress(c, query)
 			// state holds the response of /restart, and later those of /explain, which have the same form.
-			var state struct {
-				explanation
-				Restarting bool `json:"Restarting"`
-			}
+			var state explanation
 			err := e.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(name)+query, nil, &state)
 			switch {
 			case isNotFound(err):
 				return e.diagnoseFunctionNotFound(ctx, name)
 			case err != nil:
 				return err
-			case !state.Restarting && state.Replicas.Desired == 0:
+			case !state.Restarting && state.Replicas.Requested == 0:
 				fmt.Fprintln(c.OutOrStdout(), name+" is asleep; the next call starts a new replica")
 				return nil
 			}
 			for state.Restarting {
-				progress.print(&state.explanation)
+				progress.print(&state)
 				if !notify.Sleep(ctx, restartPollInterval) {
 					return fmt.Errorf("the restart of %s continues in the background: %w", name, ctx.Err())
 				}
-				state.Restarting = false
-				state.explanation = explanation{}
+				state = explanation{}
 				if err := e.explainDespiteFailover(ctx, name, &state); err != nil {
 					return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
 				}
 			}
-			progress.print(&state.explanation)
+			progress.print(&state)
 			fmt.Fprintln(c.OutOrStdout(), name+" is restarted")
 			return nil
 		})

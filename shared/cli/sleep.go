@@ -121,16 +121,16 @@ func (s *sleepState) isOutcomeFinal() bool {
 // awakeReason describes what keeps the function awake.
 func (s *sleepState) awakeReason() string {
 	cause := printable.Escape(function.DisplayReason(strings.TrimPrefix(s.Reason, zeroRequestedReasonPrefix+", but ")))
-	activity := &s.Activity
+	activity := &s.Inputs
 	var openWork []string
 	for _, kind := range []struct {
 		count            int
 		singular, plural string
 	}{
-		{activity.InFlightSyncCalls - activity.OpenStreams, "open call", "open calls"},
-		{activity.OpenStreams, "open stream or WebSocket", "open streams or WebSockets"},
-		{activity.AwaitingReplica, "call waiting for a replica", "calls waiting for a replica"},
-		{activity.QueuedAsync + activity.RunningAsync + activity.AwaitingCallback, "pending async call",
+		{activity.InFlight - activity.Streams, "open call", "open calls"},
+		{activity.Streams, "open stream or WebSocket", "open streams or WebSockets"},
+		{activity.Pending, "call waiting for a replica", "calls waiting for a replica"},
+		{int(activity.Queued + activity.Running + activity.AwaitingCallback), "pending async call",
 			"pending async calls"},
 	} {
 		switch {
@@ -162,9 +162,9 @@ func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) 
 		}
 	case len(s.WaitingFor) > 0:
 		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.WaitingFor, ", ")))
-	case s.Activity.NextAttemptInMs != nil:
+	case s.Inputs.NextAttemptInMs != nil:
 		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a pending async call\n",
-			name, formatDuration(time.Duration(*s.Activity.NextAttemptInMs)*time.Millisecond))
+			name, formatDuration(time.Duration(*s.Inputs.NextAttemptInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")
 	}

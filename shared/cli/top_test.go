@@ -8,15 +8,16 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 func TestTopFitsEveryWindow(t *testing.T) {
 	t.Parallel()
 	frame := topFrame{edgeURL: "http://edge"}
-	frame.Issues = []healthIssue{{Text: "f99 crashes.", Cause: strings.Repeat("größer \x1b[2J\n", 99)}}
+	frame.Issues = []function.Issue{{Text: "f99 crashes.", Reason: strings.Repeat("größer \x1b[2J\n", 99)}}
 	for i := range 100 {
-		frame.Functions = append(frame.Functions, liveFunction{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Cause})
+		frame.Functions = append(frame.Functions, liveFunction{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Reason})
 	}
 	frame.Functions[99].IssueText = "f99 crashes."
 	for _, size := range [][2]int{{1, 1}, {5, 3}, {40, 10}, {80, 24}, {300, 200}} {
@@ -68,7 +69,7 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 func TestTopShowsCausesAndAnnotationWarnings(t *testing.T) {
 	t.Parallel()
 	var frame topFrame
-	frame.Issues = []healthIssue{}
+	frame.Issues = []function.Issue{}
 	frame.Functions = []liveFunction{
 		{Name: "a", Warning: "unknown annotation"}, {Name: "b", IssueText: "b is not ready.", Reason: "wrong port"},
 	}

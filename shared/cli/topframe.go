@@ -82,7 +82,7 @@ func (frame topFrame) summaryLines() []styledLine {
 		}
 		lines = append(lines, styledLine{issue.Text, color})
 		if i == 0 {
-			lines = append(lines, styledLine{text: issue.Cause}, styledLine{text: issue.Remedy})
+			lines = append(lines, styledLine{text: issue.Reason}, styledLine{text: issue.Remedy})
 		}
 	}
 	return append(lines, warnings...)

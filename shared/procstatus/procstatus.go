@@ -1,4 +1,8 @@
-// Package procstatus builds the part of a wire.ProcessStatus that all programs report for `slimfaas doctor`.
+// Package procstatus defines the status that the programs report to operators: the JSON responses that the scaler,
+// the edge and the command line share, and the common part of a wire.ProcessStatus.
+//
+// Programs of different releases exchange these responses, so fields are only ever added. A program that passes a
+// response on sends the text that it received, or changes it with Edit.
 package procstatus
 
 import (

@@ -36,6 +36,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -260,9 +261,9 @@ func (a *App) newHome() *statusapi.Home {
 }
 
 // publicListener returns the address at which users reach the public listener.
-func (a *App) publicListener() published.Address {
+func (a *App) publicListener() procstatus.Address {
 	listen := &a.options.Listen
-	return published.Address{
+	return procstatus.Address{
 		Port: published.Parse(listen.PublishedPorts)[listen.publicPort()], TLS: a.publicCert != nil,
 		BehindProxy: len(a.options.Access.TrustedProxies) > 0,
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,7 +32,7 @@ type HealthChecker struct {
 	mu        sync.Mutex // guards the fields below
 	issues    []health.Issue
 	notes     []health.Issue
-	summaries map[string]FunctionSummary
+	summaries map[string]procstatus.FunctionSummary
 	checkedAt time.Time
 	checkDone chan struct{} // closed when the running check ends; nil if none is running
 }

@@ -1,28 +1,22 @@
 package dashboard
 
-import "time"
+import (
+	"time"
 
-// FunctionSummary holds the facts about a function that `slimfaas ls` shows in addition to its status.
-type FunctionSummary struct {
-	BlockedCalls uint64 `json:"Blocked,omitempty"`
-	// SleepsAtUnixMs is when the function will scale to zero if it gets no more calls, or 0 if that is unknown.
-	SleepsAtUnixMs int64  `json:"SleepsAt,omitempty"`
-	DeadLetters    uint64 `json:"DeadLetters,omitempty"`
-	// Connections counts the open TCP connections, across all edges.
-	Connections int64 `json:"Connections,omitempty"`
-	// Warning is the first warning about the function's annotations.
-	Warning string `json:"Warning,omitempty"`
-}
+	"github.com/slimfaas/slimfaas/shared/procstatus"
+)
 
 // summarize returns the summaries that are not empty, by function name. Unlike the dashboard, it predicts the
 // sleep time right after a call too, because a list that is printed once cannot flicker.
-func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]FunctionSummary {
-	summaries, isIdle := map[string]FunctionSummary{}, map[string]bool{}
+func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]procstatus.FunctionSummary {
+	summaries, isIdle := map[string]procstatus.FunctionSummary{}, map[string]bool{}
 	for i := range rows {
 		row := &rows[i]
-		summary := FunctionSummary{DeadLetters: row.DeadLetters, Connections: row.Connections, Warning: row.Warning}
+		summary := procstatus.FunctionSummary{
+			DeadLetters: row.DeadLetters, Connections: row.Connections, Warning: row.Warning,
+		}
 		summary.BlockedCalls = row.BlockedCalls
-		if summary != (FunctionSummary{}) {
+		if summary != (procstatus.FunctionSummary{}) {
 			summaries[row.Name] = summary
 		}
 		if row.State == Ready && row.IsIdle && row.QueuedCalls == 0 {
@@ -46,7 +40,7 @@ func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]Func
 }
 
 // Summaries returns the summaries from the latest check, by function name. The caller must not modify them.
-func (c *HealthChecker) Summaries() map[string]FunctionSummary {
+func (c *HealthChecker) Summaries() map[string]procstatus.FunctionSummary {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.summaries

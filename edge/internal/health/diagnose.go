@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -84,15 +85,7 @@ type Installation struct {
 }
 
 // Check is the result of one of the checks of `slimfaas doctor`.
-type Check struct {
-	Name string `json:"Name"`
-	// Summary says in a few words what was found to be in order. It applies only if there are no Issues.
-	Summary string `json:"Summary"`
-	// Unchecked has a sentence for each part of the check that could not be made.
-	Unchecked []string `json:"Unchecked,omitempty"`
-	Issues    []Issue  `json:"Troubles,omitempty"`
-	Notes     []Issue  `json:"Notes,omitempty"` // they do not fail the check
-}
+type Check = function.Check
 
 // checks lists the checks in the order of display. Each includes the issues of Find that have one of its kinds,
 // and adds the result of its function.

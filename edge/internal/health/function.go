@@ -103,7 +103,7 @@ func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 func describeStartTimeout(f *Function) Issue {
 	cause, _, _ := strings.Cut(f.CrashMessage, "; crash ") // drops the restart counter
 	issue := Issue{
-		Kind: Crashing, Severity: Critical, Text: f.Name + " fails to start.", startTimedOut: true,
+		Kind: Crashing, Severity: Critical, Text: f.Name + " fails to start.", StartTimedOut: true,
 		Reason: formatDetail("Its ", cause), Remedy: f.startHint(),
 	}
 	if !f.ReadySince.IsZero() {
@@ -249,7 +249,7 @@ func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 		noun, keptAs = "call", "it as a dead letter"
 	}
 	return Issue{
-		Kind: DeadLetters, Severity: Warning, deadLetterCount: f.DeadLetters,
+		Kind: DeadLetters, Severity: Warning, DeadLetterCount: f.DeadLetters,
 		Text:   fmt.Sprintf("%d async %s to %s failed permanently.", f.DeadLetters, noun, f.Name),
 		Reason: fmt.Sprintf("The queue keeps %s.", keptAs),
 		Remedy: fmt.Sprintf("Find the cause with `slimfaas dead-letters ls %[1]s` and `slimfaas logs %[1]s`. "+

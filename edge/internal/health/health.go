@@ -9,11 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Kind identifies a type of issue. The values appear as metric labels, so they must not change.
-type Kind string
+type Kind = function.IssueKind
 
 // The kinds of issue. docs/reference/diagnostics.md describes when each is raised and cleared.
 const (
@@ -48,7 +49,7 @@ var KindsBySeverity = []Kind{
 }
 
 // Severity is how serious an issue is.
-type Severity string
+type Severity = function.Severity
 
 // The severities.
 const (
@@ -56,25 +57,8 @@ const (
 	Warning  Severity = "warn"
 )
 
-// Issue is one health problem. Its texts never include an elapsed time that keeps changing, because the
-// dashboard shows them in a region where a screen reader announces every change.
-type Issue struct {
-	Kind     Kind     `json:"Kind"`
-	Severity Severity `json:"Tone"`
-	Function string   `json:"Function,omitempty"`
-	Job      string   `json:"Job,omitempty"`
-	// Text describes the problem, Reason its cause, and Remedy what an operator can do. All are complete
-	// sentences.
-	Text   string `json:"Text"`
-	Reason string `json:"Why"`
-	Remedy string `json:"Do"`
-	// StallCause is set if the function has completed no due async call within its attempt timeout.
-	StallCause string `json:"-"`
-
-	deadLetterCount uint64 // set only for the kind DeadLetters
-	helper          string // set only for the kind HelperCrashing
-	startTimedOut   bool   // set only for the kind Crashing
-}
+// Issue is one health problem.
+type Issue = function.Issue
 
 // Input is the observed state that Find examines. Unknown values are left zero, and the zero Input is
 // healthy.
@@ -110,12 +94,12 @@ func Find(input Input, now time.Time) []Issue {
 	issues = append(issues, findFullStore(input.FullStore)...)
 	issues = append(issues, findUnwatchedNamespaces(input.UnwatchedFunctions)...)
 	issues = append(issues, findStreamIssues(input.StreamProblems)...)
-	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(a.sortRank(), b.sortRank()) })
+	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(sortRank(a), sortRank(b)) })
 	return issues
 }
 
 // sortRank returns the issue's sort key. More severe issues have lower ranks.
-func (issue Issue) sortRank() int {
+func sortRank(issue Issue) int {
 	if issue.Severity == Critical {
 		return slices.Index(KindsBySeverity, issue.Kind)
 	}

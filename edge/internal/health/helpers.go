@@ -7,7 +7,7 @@ func findCrashedHelpers(failures []*wire.HelperFailure) (issues []Issue) {
 	for _, failure := range failures {
 		name := failure.GetName()
 		issues = append(issues, Issue{
-			Kind: HelperCrashing, Severity: Warning, helper: name,
+			Kind: HelperCrashing, Severity: Warning, Helper: name,
 			Text:   "The helper process " + name + " has crashed.",
 			Reason: formatDetail("Cause: ", failure.GetReason()),
 			Remedy: "Read its output with `slimfaas logs " + name + "`, and fix the program or its entry under " +

@@ -14,14 +14,14 @@ func Summarize(issues []Issue) []Issue {
 	}
 	summary, groups := []Issue{}, map[group][]Issue{}
 	for _, issue := range issues {
-		key := group{issue.Kind, issue.startTimedOut}
+		key := group{issue.Kind, issue.StartTimedOut}
 		if groups[key] == nil {
 			summary = append(summary, issue)
 		}
 		groups[key] = append(groups[key], issue)
 	}
 	for i, issue := range summary {
-		if sameKind := groups[group{issue.Kind, issue.startTimedOut}]; len(sameKind) > 1 {
+		if sameKind := groups[group{issue.Kind, issue.StartTimedOut}]; len(sameKind) > 1 {
 			summary[i] = mergeIssues(sameKind)
 		}
 	}
@@ -50,8 +50,8 @@ func mergeIssues(sameKind []Issue) Issue {
 	var names []string
 	var deadLetterCount uint64
 	for _, issue := range sameKind {
-		names = append(names, cmp.Or(issue.Function, issue.Job, issue.helper))
-		deadLetterCount += issue.deadLetterCount
+		names = append(names, cmp.Or(issue.Function, issue.Job, issue.Helper))
+		deadLetterCount += issue.DeadLetterCount
 	}
 	mostSevere := sameKind[0]
 	issue := Issue{Kind: mostSevere.Kind, Severity: mostSevere.Severity, Remedy: mostSevere.Remedy}
@@ -62,7 +62,7 @@ func mergeIssues(sameKind []Issue) Issue {
 		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
 		issue.Remedy = "Find the causes with `slimfaas dead-letters ls` and `slimfaas logs NAME`. " +
 			"After fixing them, retry the calls with `slimfaas dead-letters redrive NAME`."
-	case mostSevere.startTimedOut:
+	case mostSevere.StartTimedOut:
 		issue.Text = fmt.Sprintf("%d functions fail to start.", len(sameKind))
 	default:
 		issue.Text = fmt.Sprintf(mergedTextFormats[issue.Kind], len(sameKind))

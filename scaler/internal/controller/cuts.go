@@ -8,21 +8,21 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // maxCuts is how many of a function's cuts an explanation lists.
 const maxCuts = 5
 
-// Cut describes work that was ended in order to stop a replica, and the setting that would have prevented that.
-type Cut struct {
-	AgoMs  int64  `json:"AgoMs"`
-	Detail string `json:"Detail"`
+// recordedCut describes work that was ended in order to stop a replica.
+type recordedCut struct {
+	detail string
 	at     time.Time
 }
 
 // cutHistory is what the leader remembers about the cuts of one function.
 type cutHistory struct {
-	latest []Cut
+	latest []recordedCut
 	// notices are published with the replicas that are stopped during requests, for the errors of those requests.
 	notices map[drain.Victim]string
 	// stoppedByAgent lists the replicas that the agent was stopping by itself in the last pass.
@@ -30,14 +30,13 @@ type cutHistory struct {
 }
 
 func (h *cutHistory) add(now time.Time, detail string) {
-	h.latest = append(h.latest[max(len(h.latest)+1-maxCuts, 0):], Cut{Detail: detail, at: now})
+	h.latest = append(h.latest[max(len(h.latest)+1-maxCuts, 0):], recordedCut{detail: detail, at: now})
 }
 
 // explain returns the latest cuts with their ages.
-func (h *cutHistory) explain(now time.Time) []Cut {
-	cuts := slices.Clone(h.latest)
-	for i := range cuts {
-		cuts[i].AgoMs = now.Sub(cuts[i].at).Milliseconds()
+func (h *cutHistory) explain(now time.Time) (cuts []procstatus.Cut) {
+	for _, cut := range h.latest {
+		cuts = append(cuts, procstatus.Cut{AgoMs: now.Sub(cut.at).Milliseconds(), Detail: cut.detail})
 	}
 	return cuts
 }

@@ -13,95 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
-
-// Explanation gives the reasons for a function's replica count. It is the JSON response of GET
-// /explain/{function}.
-type Explanation struct {
-	Function          string         `json:"Function"`
-	Replicas          ReplicaCounts  `json:"Replicas"`
-	DecidedReplicas   int            `json:"Decision"` // replicas the function should have
-	Reason            string         `json:"Reason"`
-	Inputs            DecisionInputs `json:"Facts"`
-	WhatWouldChangeIt string         `json:"WhatWouldChangeIt"`
-	// Command is the command line of a local process, without secrets. Images are those of the containers.
-	Command string   `json:"Command,omitempty"`
-	Images  []string `json:"Images,omitempty"`
-	// Restarting is true while the function's replicas are being replaced.
-	Restarting bool `json:"Restarting,omitempty"`
-	// Pause is set while an operator holds the function at zero replicas.
-	Pause *Pause `json:"Pause,omitempty"`
-	// IdleCheck is set if the function has SlimFaas/IdleCheck.
-	IdleCheck *IdleCheckStatus `json:"IdleCheck,omitempty"`
-	// ScaledBy names what scales the function instead of SlimFaas, if anything.
-	ScaledBy string `json:"ScaledBy,omitempty"`
-	// Scaling is set while a function with a scaling target or metric triggers is awake, and SlimFaas alone
-	// changes the replicas.
-	Scaling *ScalingExplanation `json:"Scaling,omitempty"`
-	// AsyncLimitNote describes the reduced async concurrency of a function that reported being busy. It is empty
-	// if the configured limit applies.
-	AsyncLimitNote string `json:"AsyncCalls,omitempty"`
-	// WaitingFor lists the dependencies, or the drain condition, that the function is waiting for.
-	WaitingFor []string `json:"Awaited"`
-	// DrainTimeoutSeconds is the timeout that an operator has given for the restart or pause in progress.
-	DrainTimeoutSeconds *float64 `json:"DrainTimeoutSeconds,omitempty"`
-	// Cuts lists the latest work that was ended in order to stop a replica, oldest first.
-	Cuts []Cut `json:"Cuts,omitempty"`
-	// Port is the port on which replicas are called, and why. It is empty if there is no replica or only one
-	// candidate.
-	Port string `json:"Port"`
-	// Ports are the edge ports that the function has been granted.
-	Ports []PortStatus `json:"Ports,omitempty"`
-	// NotReadyReasons lists up to ten reasons why replicas cannot be made or are not ready, as far as the
-	// orchestrator tells, or why edges cannot reach replicas reported as ready.
-	NotReadyReasons []string `json:"NotReady"`
-	Problems        []string `json:"Problems"`
-	Warnings        []string `json:"Warnings"`
-	Epoch           uint64   `json:"Epoch"`
-	Leader          string   `json:"Leader"`
-}
-
-// ReplicaCounts counts a function's replicas. Requested is the number requested from the orchestrator, and
-// the other fields count existing replicas.
-type ReplicaCounts struct {
-	Requested int `json:"Wanted"`
-	Ready     int `json:"Ready"`
-	Starting  int `json:"Starting"`
-	Draining  int `json:"Draining"`
-}
-
-// DecisionInputs are the inputs of a decision. Ages are in milliseconds, and nil means never.
-type DecisionInputs struct {
-	InFlight           int       `json:"InFlight"`
-	Streams            int       `json:"Streams"`
-	Connections        int       `json:"Connections,omitempty"` // open TCP connections
-	Pending            int       `json:"Parked"`
-	Deliveries         int       `json:"Deliveries"`
-	Queued             uint64    `json:"Queued"`
-	Running            uint64    `json:"Running"`
-	AwaitingCallback   uint64    `json:"Awaiting"`
-	Delayed            uint64    `json:"Waiting"`
-	NextAttemptInMs    *int64    `json:"NextTryInMs"`
-	ConcurrencyLimit   int       `json:"AtOnce,omitempty"` // the reduced async limit that AsyncLimitNote describes
-	LastActiveAgoMs    *int64    `json:"LastActiveAgoMs"`
-	IdleTimeoutSeconds int       `json:"IdleTimeoutSeconds"`
-	ReplicasMin        int       `json:"ReplicasMin"`
-	ReplicasAtStart    int       `json:"ReplicasAtStart"`
-	DependsOn          []string  `json:"DependsOn"`
-	WakeGroup          string    `json:"WakeGroup,omitempty"`
-	WakeSchedule       string    `json:"WakeSchedule,omitempty"`
-	Override           *Override `json:"Override"`
-	LiveEdges          []string  `json:"LiveEdges"`
-	// QueueReadAgoMs is the age of the leader's copy of the queue's state.
-	QueueReadAgoMs *int64 `json:"QueueReadAgoMs"`
-}
-
-// Override is a replica count that an operator has pinned for RemainingMs more milliseconds.
-type Override struct {
-	Replicas    int   `json:"Replicas"`
-	RemainingMs int64 `json:"ForMs"`
-}
 
 // ErrNotLeading is returned by methods that only the leading scaler can serve.
 var ErrNotLeading = errors.New("this scaler is not the leader")
@@ -109,7 +23,9 @@ var ErrNotLeading = errors.New("this scaler is not the leader")
 // Explain explains a function's replica count; found is false if there is no such function. It rereads the
 // queue's state first, so that the result includes an operator's latest override. If the queue is
 // unavailable, it uses the last known state.
-func (c *Controller) Explain(ctx context.Context, function string) (explanation *Explanation, found bool, err error) {
+func (c *Controller) Explain(
+	ctx context.Context, function string,
+) (explanation *procstatus.Explanation, found bool, err error) {
 	if c.Epoch() == 0 {
 		return nil, false, ErrNotLeading
 	}
@@ -126,14 +42,14 @@ func (c *Controller) Explain(ctx context.Context, function string) (explanation 
 	return explanation, found, err
 }
 
-func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
+func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanation, bool) {
 	workloads := t.Workloads.Snapshot()
 	f, st := workloads.Functions[name], t.states[name]
 	if f == nil || st == nil || st.decisionInput == nil {
 		return nil, false
 	}
 	d, input := st.decision, st.decisionInput
-	e := &Explanation{
+	e := &procstatus.Explanation{
 		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: st.describeNext(f),
 		Command: f.Command, Images: f.Images,
 		Restarting:      st.restart != nil,
@@ -144,7 +60,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		Warnings:        concatNonNil(f.Warnings, f.DriverWarnings, d.Warnings),
 		Epoch:           t.epoch, Leader: t.Name,
 		Replicas: countReplicas(f, st), Scaling: st.explainScaling(now), ScaledBy: externalScaler(f),
-		Inputs: DecisionInputs{
+		Inputs: procstatus.DecisionInputs{
 			InFlight: input.OpenCalls.InFlight, Streams: input.OpenCalls.Streams, Pending: input.OpenCalls.WaitingForReplica,
 			Deliveries: input.OpenCalls.AsyncAndEventCalls, Connections: input.OpenCalls.Connections,
 			Queued: input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
@@ -173,7 +89,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			"SlimFaas/Scale has no effect, because something else scales this function: "+e.ScaledBy)
 	}
 	if input.Paused {
-		e.Pause = &Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
+		e.Pause = &procstatus.Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
 	}
 	slices.Sort(e.Inputs.LiveEdges)
 	if st.waitingFor != "" {
@@ -199,7 +115,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Inputs.QueueReadAgoMs = millisPtr(now.Sub(t.queueState.readAt))
 	}
 	if input.ReplicaOverride != nil && now.Before(input.ReplicaOverride.ExpiresAt) {
-		e.Inputs.Override = &Override{
+		e.Inputs.Override = &procstatus.Override{
 			Replicas: input.ReplicaOverride.Replicas, RemainingMs: input.ReplicaOverride.ExpiresAt.Sub(now).Milliseconds(),
 		}
 	}
@@ -248,8 +164,8 @@ func notReadyReasons(f *workload.Function, unavailableReasons []string) []string
 	return reasons
 }
 
-func countReplicas(f *workload.Function, st *functionState) ReplicaCounts {
-	c := ReplicaCounts{Requested: st.lastPublished.requestedReplicas}
+func countReplicas(f *workload.Function, st *functionState) procstatus.ReplicaCounts {
+	c := procstatus.ReplicaCounts{Requested: st.lastPublished.requestedReplicas}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		switch {

@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -187,7 +188,7 @@ func (fx *fixture) scaleDirectly(name string, replicas int) {
 	fx.sleep(fx.orchestrator.StartupDelay)
 }
 
-func (fx *fixture) explain(name string) *controller.Explanation {
+func (fx *fixture) explain(name string) *procstatus.Explanation {
 	fx.t.Helper()
 	e, found, err := fx.scalerController.Explain(fx.t.Context(), name)
 	if err != nil || !found {

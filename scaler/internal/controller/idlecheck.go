@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -215,29 +216,19 @@ func defaultIdleChecker(o orchestrator.Orchestrator) IdleChecker {
 	return idlecheck.Checker{CPU: meter}
 }
 
-// IdleCheckStatus describes a function's idle check and its latest results.
-type IdleCheckStatus struct {
-	Rule string `json:"Rule"` // when a replica counts as idle
-	// Busy is true if a result keeps the function awake, and Pending if only the first results are outstanding.
-	Busy    bool `json:"Busy"`
-	Pending bool `json:"Pending"`
-	// Results has a line for each of up to ten checked replicas.
-	Results []string `json:"Results"`
-}
-
 // explainIdleHold returns a status in which only Busy and Pending are set.
-func (st *functionState) explainIdleHold() IdleCheckStatus {
+func (st *functionState) explainIdleHold() procstatus.IdleCheckStatus {
 	if !st.decision.HeldByIdleCheck {
-		return IdleCheckStatus{}
+		return procstatus.IdleCheckStatus{}
 	}
 	isBusy := slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
 		return c.Outcome > decide.IdlePassed
 	})
-	return IdleCheckStatus{Busy: isBusy, Pending: !isBusy}
+	return procstatus.IdleCheckStatus{Busy: isBusy, Pending: !isBusy}
 }
 
 // explainIdleCheck returns the status of f's idle check, or nil if it has no valid one.
-func (st *functionState) explainIdleCheck(f *workload.Function) *IdleCheckStatus {
+func (st *functionState) explainIdleCheck(f *workload.Function) *procstatus.IdleCheckStatus {
 	const maxResults = 10
 	if f.Spec.IdleCheck == nil || len(f.ConfigErrors) > 0 {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -69,7 +70,7 @@ func (st *functionState) limitsStartAt(reason drain.Reason) time.Time {
 
 // explainOperatorWait adds the timeout of a restart or pause, and the async calls that a pause waits for before its
 // drain begins.
-func (st *functionState) explainOperatorWait(e *Explanation) {
+func (st *functionState) explainOperatorWait(e *procstatus.Explanation) {
 	input := st.decisionInput
 	if st.operatorTimeout != nil && (st.restart != nil || input.Paused) {
 		e.DrainTimeoutSeconds = new(st.operatorTimeout.timeout.Seconds())

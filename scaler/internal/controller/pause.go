@@ -20,12 +20,6 @@ import (
 // concludes that a scaler that does not respond runs an earlier release.
 const supportCheckAttempts = 4
 
-// Pause describes the pause of a function in an explanation.
-type Pause struct {
-	// Stopped is true once no replica is left, not even a terminating or frozen one.
-	Stopped bool `json:"Stopped"`
-}
-
 // CheckPause returns why a function cannot be paused, or "" if it can. It returns ErrNotLeading on a standby
 // scaler.
 func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {

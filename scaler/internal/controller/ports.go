@@ -10,16 +10,10 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// PortStatus is an edge port of a function, with the names of the edges that do and do not listen on it.
-type PortStatus struct {
-	portview.Port
-	OpenOn   []string `json:"OpenOn"`
-	ClosedOn []string `json:"ClosedOn"`
-}
 
 // currentListeners returns the listeners of the edges whose state is known and recent.
 func currentListeners(loads *demand.Loads, now time.Time) []demand.EdgeListeners {
@@ -72,14 +66,14 @@ func findPortError(portErrors []*wire.PortError, port int) *wire.PortError {
 }
 
 // explainPorts adds the state of a function's ports to its explanation.
-func (t *leaderTerm) explainPorts(e *Explanation, now time.Time, f *workload.Function) {
+func (t *leaderTerm) explainPorts(e *procstatus.Explanation, now time.Time, f *workload.Function) {
 	if len(f.Ports) == 0 {
 		return
 	}
 	edges := currentListeners(t.EdgeLoads, now)
 	e.Warnings = append(e.Warnings, portFailures(f, edges)...)
 	for _, port := range portview.FromGrants(publisher.BuildGrants(f.Ports)) {
-		status := PortStatus{Port: port, OpenOn: []string{}, ClosedOn: []string{}}
+		status := procstatus.PortStatus{Port: port, OpenOn: []string{}, ClosedOn: []string{}}
 		var unaware []string
 		for _, edge := range edges {
 			if edge.IsListening(port.Port) {

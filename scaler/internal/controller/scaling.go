@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // scalingInputs returns the autoscaler's inputs for f. A non-empty incompleteReason says why the call counts
@@ -66,63 +67,29 @@ func (st *functionState) updateTimeAtReplicaMax(now time.Time) time.Duration {
 	return st.timeAtReplicaMax
 }
 
-// ScalingExplanation explains the autoscaler's replica count for an awake function.
-type ScalingExplanation struct {
-	Recommended int      `json:"Wanted"`    // what the signals ask for
-	Replicas    int      `json:"Replicas"`  // the count after applying the limits
-	SuggestOnly bool     `json:"Suggested"` // Mode is Suggest: nothing is changed
-	Signals     []Signal `json:"Signals"`
-	Limits      []Limit  `json:"Limits"`
-	// Changes lists the latest changes, oldest first.
-	Changes []Change `json:"Changes"`
-}
-
-// Signal is the replica count that one Target field or trigger recommends.
-type Signal struct {
-	Name          string  `json:"Name"`
-	Value         float64 `json:"Value"`
-	Target        float64 `json:"Target"`
-	Formula       string  `json:"Formula"`
-	Replicas      int     `json:"Replicas"`
-	UnknownReason string  `json:"Unknown,omitempty"`
-}
-
-// Limit is a rule that changed the recommended replica count.
-type Limit struct {
-	Name        string `json:"Name"`
-	Replicas    int    `json:"Replicas"`
-	Description string `json:"Words"`
-}
-
-// Change is one change of the number of replicas.
-type Change struct {
-	AgoMs  int64  `json:"AgoMs"`
-	From   int    `json:"From"`
-	To     int    `json:"To"`
-	Reason string `json:"Reason"`
-}
-
-func (st *functionState) explainScaling(now time.Time) *ScalingExplanation {
+func (st *functionState) explainScaling(now time.Time) *procstatus.ScalingExplanation {
 	d := st.decision.Scaling
 	if d == nil {
 		return nil
 	}
-	s := &ScalingExplanation{
+	s := &procstatus.ScalingExplanation{
 		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.decisionInput.Spec.Scale.Suggest,
-		Signals: []Signal{},
-		Limits:  []Limit{}, Changes: []Change{},
+		Signals: []procstatus.Signal{},
+		Limits:  []procstatus.Limit{}, Changes: []procstatus.Change{},
 	}
 	for _, signal := range d.Signals {
-		s.Signals = append(s.Signals, Signal{
+		s.Signals = append(s.Signals, procstatus.Signal{
 			Name: signal.Name, Value: signal.Value, Target: signal.Target, Formula: signal.Formula(), Replicas: signal.Replicas,
 			UnknownReason: signal.UnknownReason,
 		})
 	}
 	for _, limit := range d.Limits {
-		s.Limits = append(s.Limits, Limit{Name: limit.Name, Replicas: limit.Replicas, Description: limit.Describe()})
+		s.Limits = append(s.Limits, procstatus.Limit{
+			Name: limit.Name, Replicas: limit.Replicas, Description: limit.Describe(),
+		})
 	}
 	for _, change := range st.scalingHistory.Changes() {
-		s.Changes = append(s.Changes, Change{
+		s.Changes = append(s.Changes, procstatus.Change{
 			AgoMs: max(now.Sub(change.At), 0).Milliseconds(), From: change.From, To: change.To, Reason: change.Reason,
 		})
 	}

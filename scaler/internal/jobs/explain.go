@@ -6,32 +6,12 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // maxExplainedRuns limits how many running runs, and how many queued ones, an explanation lists.
 const maxExplainedRuns = 10
-
-// Explanation explains why a job's runs are waiting. It is the JSON response of GET /explain/job/{name}.
-type Explanation struct {
-	Job                 string         `json:"Job"`
-	Running             int            `json:"Running"`
-	Queued              int            `json:"Queued"` // only the oldest queued runs, as many as the last pass read
-	NumberParallelJob   int            `json:"NumberParallelJob"`
-	Reason              string         `json:"Reason"` // in one sentence
-	DependsOn           []string       `json:"DependsOn"`
-	UnreadyDependencies []string       `json:"Awaited"`  // dependencies that are not ready
-	Runs                []ExplainedRun `json:"Runs"`     // running, then queued; oldest first
-	Problems            []string       `json:"Problems"` // of its configuration
-	Leader              string         `json:"Leader"`
-}
-
-// ExplainedRun is one run that has not ended.
-type ExplainedRun struct {
-	ID     string `json:"Id"`
-	Name   string `json:"Name"`
-	State  string `json:"State"` // Running or Queued
-	Reason string `json:"Why"`   // what it waits for, or its status in the orchestrator
-}
 
 // reconcileResult is the outcome of a reconcile pass, kept for Explain.
 type reconcileResult struct {
@@ -41,17 +21,17 @@ type reconcileResult struct {
 
 // Explain explains why a job's runs are waiting, as of the last pass. found is true if the job is configured
 // or has runs.
-func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
+func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, found bool) {
 	jobs, observedRuns, _, _ := c.cache.snapshot()
 	maps.DeleteFunc(observedRuns, isDeletedRun)
 	lastPass := c.lastPass.Load()
 	name = c.resolveName(jobs, name)
 	configured, found := jobs[name]
-	e = Explanation{
+	e = procstatus.JobExplanation{
 		Job: c.listedName(jobs, name), NumberParallelJob: configured.Configuration.NumberParallelJob,
 		DependsOn:           append([]string{}, configured.Configuration.DependsOn...),
-		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.ConfigWarnings...),
-		Leader: leader,
+		UnreadyDependencies: []string{}, Runs: []procstatus.ExplainedRun{},
+		Problems: append([]string{}, configured.ConfigWarnings...), Leader: leader,
 	}
 	dependencies := c.ResolveDependencies(configured.Namespace, e.DependsOn)
 	if err := c.CheckDependencies(dependencies); err != nil {
@@ -66,12 +46,12 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	if lastPass == nil {
 		return e, found
 	}
-	var running, queued []ExplainedRun
+	var running, queued []procstatus.ExplainedRun
 	for _, run := range lastPass.input.Runs {
 		if run.Job != name || run.HasEnded {
 			continue
 		}
-		explained := ExplainedRun{
+		explained := procstatus.ExplainedRun{
 			ID: uuid.UUID(run.ID).String(), Name: run.Name, State: "Queued", Reason: lastPass.waitReasons[run.Name],
 		}
 		if run.HasBegun {

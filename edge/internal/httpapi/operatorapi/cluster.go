@@ -6,44 +6,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// clusterStatus is the response of /cluster.
-type clusterStatus struct {
-	Installation string        `json:"Installation"`
-	Queue        clusterQueue  `json:"Queue"`
-	Scaler       clusterScaler `json:"Scaler"`
-	Edges        []clusterEdge `json:"Edges"` // null if the queue's list of connected edges could not be read
-}
-
-// clusterQueue is the state of the queue's Raft cluster.
-type clusterQueue struct {
-	Node         string          `json:"Node"`   // the node that responded
-	Leader       string          `json:"Leader"` // empty if unknown
-	Term         uint64          `json:"Term"`
-	AppliedIndex uint64          `json:"AppliedIndex"`
-	CommitIndex  uint64          `json:"CommitIndex"`
-	Members      []clusterMember `json:"Members"`
-}
-
-type clusterMember struct {
-	Name        string `json:"Name"`
-	RaftAddress string `json:"RaftAddress"`
-	APIAddress  string `json:"ApiAddress"`
-	IsVoter     bool   `json:"Voter"`
-}
-
-type clusterScaler struct {
-	Leader string `json:"Leader"` // empty if no leading scaler is known
-	Epoch  uint64 `json:"Epoch"`  // election term of the scaler that published the function table
-}
-
-type clusterEdge struct {
-	Name    string `json:"Name"`
-	Session uint64 `json:"Session"` // ID of the edge's session in the queue
-	Address string `json:"Address"`
-}
 
 func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
@@ -58,16 +23,17 @@ func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	// The summary of the function table names the scaler that published it. On Kubernetes this is the only
 	// source for the leader, because scalers there elect it with a Lease and not with the queue's lock.
 	digest := o.FunctionTableDigest()
-	status := clusterStatus{
+	status := procstatus.Cluster{
 		Installation: membership.GetInstallation(),
-		Queue: clusterQueue{
+		Queue: procstatus.ClusterQueue{
 			Node: membership.GetNode(), Leader: membership.GetLeader(), Term: membership.GetTerm(),
-			AppliedIndex: membership.GetAppliedIndex(), CommitIndex: membership.GetCommitIndex(), Members: []clusterMember{},
+			AppliedIndex: membership.GetAppliedIndex(), CommitIndex: membership.GetCommitIndex(),
+			Members: []procstatus.ClusterMember{},
 		},
-		Scaler: clusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
+		Scaler: procstatus.ClusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
 	}
 	for _, member := range membership.GetMembers() {
-		status.Queue.Members = append(status.Queue.Members, clusterMember{
+		status.Queue.Members = append(status.Queue.Members, procstatus.ClusterMember{
 			Name: member.GetName(), RaftAddress: member.GetRaftAddress(), APIAddress: member.GetApiAddress(),
 			IsVoter: member.GetVoter(),
 		})
@@ -78,11 +44,11 @@ func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	if state, err := o.FetchCoordinationState(ctx); err != nil {
 		o.Log.Warn("reading sessions and locks failed", "err", err)
 	} else {
-		status.Edges = []clusterEdge{}
+		status.Edges = []procstatus.ClusterEdge{}
 		for _, session := range state.GetSessions() {
 			if session.GetKind() == wire.SessionKind_SESSION_KIND_EDGE && !session.GetVanished() &&
 				session.GetEndedUnixMs() == 0 {
-				status.Edges = append(status.Edges, clusterEdge{
+				status.Edges = append(status.Edges, procstatus.ClusterEdge{
 					Name: session.GetName(), Session: session.GetId(), Address: session.GetAddress(),
 				})
 			}

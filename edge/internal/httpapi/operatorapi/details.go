@@ -12,11 +12,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -166,12 +166,12 @@ func joinPathAndQuery(path, query string) string {
 
 // activityResponse is the response of /activity/{function}.
 type activityResponse struct {
-	Replicas      []replicaJSON     `json:"Replicas"`
-	Subscriptions []string          `json:"Hears"`  // names of the events that the function subscribes to
-	EventAttempts []attemptJSON     `json:"Events"` // recent, newest first; likewise CallAttempts
-	CallAttempts  []attemptJSON     `json:"Calls"`
-	PublicAddress published.Address `json:"Public"`
-	Settings      effectiveSettings `json:"Settings"`
+	Replicas      []replicaJSON      `json:"Replicas"`
+	Subscriptions []string           `json:"Hears"`  // names of the events that the function subscribes to
+	EventAttempts []attemptJSON      `json:"Events"` // recent, newest first; likewise CallAttempts
+	CallAttempts  []attemptJSON      `json:"Calls"`
+	PublicAddress procstatus.Address `json:"Public"`
+	Settings      effectiveSettings  `json:"Settings"`
 }
 
 // serveActivity serves /activity/{function}: the function's replicas, settings and recent delivery attempts.

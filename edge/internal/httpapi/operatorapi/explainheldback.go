@@ -2,26 +2,24 @@ package operatorapi
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // addHeldBackCalls adds a function's rate limit and its blocked ordering keys to the scaler's explanation.
-func (o Routes) addHeldBackCalls(ctx context.Context, name string, explanation []byte) []byte {
-	f, ok := o.api.Functions.Get(name)
-	if !ok {
-		return explanation
-	}
+func (o Routes) addHeldBackCalls(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+	name := f.Name()
 	limit := f.Spec().Configuration.DefaultAsync.RateLimit
-	if limit == "" && !hasAsyncCalls(explanation) {
-		return explanation
+	if limit == "" && !hasAsyncCalls(&e.Inputs) {
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
 	defer cancel()
@@ -32,19 +30,14 @@ func (o Routes) addHeldBackCalls(ctx context.Context, name string, explanation [
 			demand = d
 		}
 	}
-	return editExplanation(explanation, func(fields map[string]json.RawMessage) {
-		if limit != "" {
-			fields["RateLimit"], _ = json.Marshal(describeRateLimit(limit, demand)) // strings always encode
-		}
-		if lines := describeBlockedKeys(demand, time.Now()); len(lines) > 0 {
-			fields["OrderingKeys"], _ = json.Marshal(lines)
-		}
-	})
+	if limit != "" {
+		e.RateLimit = describeRateLimit(limit, demand)
+	}
+	e.OrderingKeys = describeBlockedKeys(demand, time.Now())
 }
 
-func hasAsyncCalls(explanation []byte) bool {
-	calls := asyncCallsOf(explanation)
-	return calls.Queued+calls.Running+calls.Awaiting+calls.Waiting > 0
+func hasAsyncCalls(calls *procstatus.DecisionInputs) bool {
+	return calls.Queued+calls.Running+calls.AwaitingCallback+calls.Delayed > 0
 }
 
 // describeRateLimit states a limit, and how long it makes the backlog take. d may be nil.

@@ -7,14 +7,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// nameRelease is the response to DELETE /names/{function}.
-type nameRelease struct {
-	Released bool   `json:"Released"`
-	Project  string `json:"Project"`
-}
 
 // serveReleaseName asks the leading scaler to take a short name from the Compose project that has it.
 func (o Routes) serveReleaseName(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
@@ -36,7 +31,7 @@ func (o Routes) serveReleaseName(w http.ResponseWriter, r *http.Request, info *h
 		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT,
 			"The name "+info.Name+" was not released: "+response.GetProblem()+"."))
 	default:
-		result := nameRelease{Released: response.GetFound()}
+		result := procstatus.NameRelease{Released: response.GetFound()}
 		if result.Released {
 			_ = json.Unmarshal(response.GetJson(), &result.Project) // the scaler encoded a string
 			o.Log.Info("operator released a name", "name", info.Name, "project", result.Project)

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -60,7 +60,7 @@ type Routes struct {
 	// ListStreams returns all streams with their subscriptions.
 	ListStreams func(context.Context) ([]streams.Stream, error)
 	// PublicListener is the address of the public listener, without a host name.
-	PublicListener published.Address
+	PublicListener procstatus.Address
 	Log            *slog.Logger
 
 	api *httpapi.API
@@ -102,9 +102,7 @@ func (o Routes) serveExplain(w http.ResponseWriter, r *http.Request, name string
 	response, err := o.requestExplanation(r.Context(), name)
 	switch {
 	case err == nil && response.GetFound():
-		explanation := o.addStreamWarnings(r.Context(), name, response.GetJson())
-		explanation = o.addHeldBackCalls(r.Context(), name, explanation)
-		writeRawJSON(w, o.addClients(r.Context(), name, explanation))
+		writeRawJSON(w, o.completeExplanation(r.Context(), name, response.GetJson()))
 	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":
 		httpapi.Refuse(w, validate.Refusal{
@@ -128,6 +126,19 @@ func (o Routes) serveExplain(w http.ResponseWriter, r *http.Request, name string
 		}
 		problem.Write(w, p)
 	}
+}
+
+// completeExplanation adds what the queue and the edges know about a function to the scaler's explanation.
+func (o Routes) completeExplanation(ctx context.Context, name string, explanation []byte) []byte {
+	f, ok := o.api.Functions.Get(name)
+	if !ok {
+		return explanation
+	}
+	return procstatus.Edit(explanation, func(e *procstatus.Explanation) {
+		o.addStreamWarnings(ctx, f, e)
+		o.addHeldBackCalls(ctx, f, e)
+		o.addClients(ctx, f, e)
+	})
 }
 
 func (o Routes) requestExplanation(ctx context.Context, name string) (*wire.ExplainResponse, error) {

@@ -2,27 +2,25 @@ package operatorapi
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // addStreamWarnings adds what the queue knows about a function's streams to the Warnings of the scaler's explanation.
-func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation []byte) []byte {
-	f, ok := o.api.Functions.Get(name)
-	if !ok {
-		return explanation
-	}
+func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+	name := f.Name()
 	isDeclared := len(f.Spec().SubscribeStreams) > 0
-	if !isDeclared && !mayHaveFullWindow(explanation) { // an operator can subscribe any function
-		return explanation
+	if !isDeclared && !mayHaveFullWindow(&e.Inputs) { // an operator can subscribe any function
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
 	defer cancel()
@@ -33,29 +31,13 @@ func (o Routes) addStreamWarnings(ctx context.Context, name string, explanation 
 	} else if isDeclared && errors.Is(err, queueclient.ErrLeaderTooOld) {
 		added = []string{function.AnnotationSubscribeStream + " has no effect yet: " + streams.ReasonOutdatedQueue}
 	}
-	return appendWarnings(explanation, append(added, describeFullWindows(name, all)...)...)
+	e.Warnings = append(e.Warnings, added...)
+	e.Warnings = append(e.Warnings, describeFullWindows(name, all)...)
 }
 
 // mayHaveFullWindow reports whether the function has more unfinished calls than the window of a stream holds.
-func mayHaveFullWindow(explanation []byte) bool {
-	calls := asyncCallsOf(explanation)
-	return calls.Running+calls.Awaiting+calls.Waiting > streams.WindowSize
-}
-
-// asyncCallCounts is the part of the scaler's explanation that counts async calls.
-type asyncCallCounts struct {
-	Queued   uint64 `json:"Queued"`
-	Running  uint64 `json:"Running"`
-	Awaiting uint64 `json:"Awaiting"`
-	Waiting  uint64 `json:"Waiting"`
-}
-
-func asyncCallsOf(explanation []byte) asyncCallCounts {
-	var e struct {
-		Facts asyncCallCounts `json:"Facts"`
-	}
-	_ = json.Unmarshal(explanation, &e) // an unreadable explanation counts no calls
-	return e.Facts
+func mayHaveFullWindow(calls *procstatus.DecisionInputs) bool {
+	return calls.Running+calls.AwaitingCallback+calls.Delayed > streams.WindowSize
 }
 
 // describeFullWindows returns a line for each stream whose next messages cannot start for the named function.
@@ -70,29 +52,6 @@ func describeFullWindows(name string, all []streams.Stream) (lines []string) {
 		}
 	}
 	return lines
-}
-
-// appendWarnings returns the scaler's explanation with more Warnings.
-func appendWarnings(explanation []byte, added ...string) []byte {
-	if len(added) == 0 {
-		return explanation
-	}
-	return editExplanation(explanation, func(fields map[string]json.RawMessage) {
-		var warnings []string
-		_ = json.Unmarshal(fields["Warnings"], &warnings)                // an older scaler sends none
-		fields["Warnings"], _ = json.Marshal(append(warnings, added...)) // strings always encode
-	})
-}
-
-// editExplanation returns the scaler's explanation after edit has changed its fields.
-func editExplanation(explanation []byte, edit func(fields map[string]json.RawMessage)) []byte {
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(explanation, &fields) != nil || fields == nil {
-		return explanation
-	}
-	edit(fields)
-	edited, _ := json.Marshal(fields) // all of it is valid JSON
-	return edited
 }
 
 // describeStreamConflicts returns a line for each stream that refuses the named function, or whose retention is not the

@@ -3,6 +3,7 @@ package operatorapi
 import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // JSON has the types of the routes' bodies.
@@ -11,8 +12,8 @@ var JSON = httpapi.JSONTypes{
 		"GET /async-calls/{}/details":    callDetails{},
 		"GET /activity/{}":               activityResponse{},
 		"GET /keep-awake":                hold.Progress{},
-		"DELETE /names/{}":               nameRelease{},
-		"GET /cluster":                   clusterStatus{},
+		"DELETE /names/{}":               procstatus.NameRelease{},
+		"GET /cluster":                   procstatus.Cluster{},
 		"PUT /scale/{} without a scaler": localFunctionState{},
 	},
 	Requests: map[string]any{

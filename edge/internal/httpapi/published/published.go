@@ -38,23 +38,3 @@ func parseFirstPort(text string) int {
 	}
 	return int(port)
 }
-
-// Address is the address at which users reach a function, as far as the edge knows.
-type Address struct {
-	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
-	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host
-	TLS  bool   `json:"TLS,omitempty"`  // the port serves HTTPS
-
-	// BehindProxy is true if a reverse proxy serves the domain names, on a port that the edge does not know.
-	BehindProxy bool `json:"-"`
-}
-
-// WithHost returns the address with a function's host name.
-func (a Address) WithHost(host string) Address {
-	a.Host = host
-	if a.BehindProxy && host != "" && !strings.HasSuffix(host, ".localhost") {
-		a.Port = 0
-	}
-	a.BehindProxy = false // so that an empty address is still omitted
-	return a
-}

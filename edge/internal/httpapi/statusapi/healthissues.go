@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
@@ -20,7 +21,7 @@ const healthCheckTimeout = 3 * time.Second
 // if the request has the query parameter "troubles" and the caller may use the operator routes.
 // With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead. An older edge ignores that
 // parameter, and so still reports its issues.
-func (h *Home) addHealthIssues(response *homeResponse, r *http.Request, info *httpapi.RequestInfo) {
+func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, info *httpapi.RequestInfo) {
 	if h.HealthIssues == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
 		return
 	}
@@ -37,7 +38,7 @@ func (h *Home) addHealthIssues(response *homeResponse, r *http.Request, info *ht
 	response.Issues = health.Summarize(issues)
 	worstIssues := health.WorstByFunction(issues)
 	response.NowUnixMs = time.Now().UnixMilli()
-	var summaries map[string]dashboard.FunctionSummary
+	var summaries map[string]procstatus.FunctionSummary
 	if h.FunctionSummaries != nil {
 		summaries = h.FunctionSummaries()
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
@@ -16,8 +16,8 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 	fx.home.HealthIssues = func(context.Context) ([]health.Issue, bool) {
 		return []health.Issue{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
 	}
-	fx.home.FunctionSummaries = func() map[string]dashboard.FunctionSummary {
-		return map[string]dashboard.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
+	fx.home.FunctionSummaries = func() map[string]procstatus.FunctionSummary {
+		return map[string]procstatus.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
 	}
 	response := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/?troubles").Body.String()
 	if !strings.Contains(response, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(response, `"Troubles":[{`) ||

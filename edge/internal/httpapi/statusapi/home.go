@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,60 +29,26 @@ type Home struct {
 	// Diagnose runs the checks of `slimfaas doctor`. If it is nil, none are reported.
 	Diagnose func(ctx context.Context) []health.Check
 	// FunctionSummaries returns what the latest call of HealthIssues found out about functions. It may be nil.
-	FunctionSummaries func() map[string]dashboard.FunctionSummary
+	FunctionSummaries func() map[string]procstatus.FunctionSummary
 	// Dashboard is nil if the dashboard is disabled.
 	Dashboard *Dashboard
 	// PublishedPorts maps the listeners' ports to the ports that users connect to from outside a container.
 	PublishedPorts published.Ports
 	// PublicListener is the address of the public listener, without a host name.
-	PublicListener published.Address
+	PublicListener procstatus.Address
 
 	api *httpapi.API
 }
 
-// homeResponse is the response of GET /.
-type homeResponse struct {
-	Version   string         `json:"Version,omitempty"`
-	Functions []homeFunction `json:"Functions"`
-	Links     []homeLink     `json:"Links"`
-	Issues    []health.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
-	Checks    []health.Check `json:"Checks,omitzero"`   // only for operators who pass ?troubles&checks
-	// NowUnixMs is the edge's time, to which SleepsAt relates. It is set together with Issues.
-	NowUnixMs int64 `json:"Now,omitempty"`
-}
-
-type homeFunction struct {
-	functionStatus
-	State  string `json:"State"`            // Ready, Starting or Asleep, or a dashboard.State if details are visible
-	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
-	Paused bool   `json:"Paused,omitempty"` // false if hidden from the caller
-
-	IssueKind health.Kind `json:"Trouble,omitempty"` // the most severe health issue
-	IssueText string      `json:"TroubleText,omitempty"`
-
-	// Like the health issues, these are only for operators who pass ?troubles.
-	Address published.Address `json:"Address,omitzero"`
-	Ports   []portview.Port   `json:"Ports,omitempty"`
-	TCPOnly bool              `json:"TCPOnly,omitempty"` // the function has no HTTP routes
-	// Unreachable says why edges cannot call the function, or is empty.
-	Unreachable string `json:"Unreachable,omitempty"`
-	dashboard.FunctionSummary
-}
-
-type homeLink struct {
-	Path        string `json:"Path"`
-	Description string `json:"About"`
-}
-
-var homeLinks = []homeLink{
-	{"/status-functions", "function status, as JSON"},
-	{"/metrics", "Prometheus metrics"},
-	{"/health", "liveness check"},
-	{"/ready", "readiness check"},
+var homeLinks = []procstatus.Link{
+	{Path: "/status-functions", Description: "function status, as JSON"},
+	{Path: "/metrics", Description: "Prometheus metrics"},
+	{Path: "/health", Description: "liveness check"},
+	{Path: "/ready", Description: "readiness check"},
 }
 
 // stateFromReplicaCounts returns "Ready", "Starting" or "Asleep", the states that every caller may see.
-func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
+func stateFromReplicaCounts(f *replica.Function, s procstatus.FunctionStatus) string {
 	switch {
 	case s.NumberReady > 0:
 		return "Ready"
@@ -93,9 +59,9 @@ func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
 }
 
 // homeEntry returns the entry for f, with only the details that the caller may see.
-func homeEntry(caller *access.Principal, f *replica.Function) homeFunction {
+func homeEntry(caller *access.Principal, f *replica.Function) procstatus.ListedFunction {
 	s := visibleStatus(caller, f)
-	entry := homeFunction{functionStatus: s, State: stateFromReplicaCounts(f, s)}
+	entry := procstatus.ListedFunction{FunctionStatus: s, State: stateFromReplicaCounts(f, s)}
 	if caller.MayFor(access.SeeScaling, f) {
 		row := dashboard.DescribeFunction(f)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
@@ -128,7 +94,7 @@ func RegisterHome(api *httpapi.API, h *Home) {
 				return
 			}
 		}
-		response := homeResponse{Functions: []homeFunction{}, Links: []homeLink{}}
+		response := procstatus.Overview{Functions: []procstatus.ListedFunction{}, Links: []procstatus.Link{}}
 		if info.Caller.May(access.SeeVersion) {
 			response.Version = h.Version
 		}
@@ -146,11 +112,11 @@ func RegisterHome(api *httpapi.API, h *Home) {
 			return
 		}
 		httpapi.SetPageHeaders(w)
-		_, _ = w.Write([]byte(response.renderHTML())) // fails only if the caller is gone
+		_, _ = w.Write([]byte(renderHTML(response))) // fails only if the caller is gone
 	})
 }
 
-func (response homeResponse) renderHTML() string {
+func renderHTML(response procstatus.Overview) string {
 	var b strings.Builder
 	b.WriteString(httpapi.HTMLPageStart("SlimFaas", ""))
 	b.WriteString("<h1>SlimFaas</h1>\n")

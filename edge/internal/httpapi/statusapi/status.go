@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -22,20 +23,11 @@ func Register(api *httpapi.API) {
 	api.Handle(route.StatusFunctions, routes.serveFunctionList)
 }
 
-// functionStatus is the response of /status-function. Clients rely on the order of its fields.
-type functionStatus struct {
-	NumberReady     int    `json:"NumberReady"`
-	NumberRequested int    `json:"NumberRequested"` // the desired replica count
-	PodType         string `json:"PodType"`         // the workload's kind, such as Deployment
-	Visibility      string `json:"Visibility"`
-	Name            string `json:"Name"`
-}
-
 // unredactedStatus returns the status of a function with its real replica counts, which not every caller may
 // see.
-func unredactedStatus(f *replica.Function) functionStatus {
+func unredactedStatus(f *replica.Function) procstatus.FunctionStatus {
 	record := f.Record()
-	status := functionStatus{
+	status := procstatus.FunctionStatus{
 		NumberRequested: int(record.GetWanted()), PodType: record.GetKind(),
 		Visibility: f.Spec().DefaultVisibility.String(), Name: f.Name(),
 	}
@@ -54,7 +46,7 @@ func unredactedStatus(f *replica.Function) functionStatus {
 // external caller sees 1 replica (awake) or 0 instead of the real count. The function cannot be hidden
 // completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
 // listed function and wait until each has a replica.
-func visibleStatus(caller *access.Principal, f *replica.Function) functionStatus {
+func visibleStatus(caller *access.Principal, f *replica.Function) procstatus.FunctionStatus {
 	status := unredactedStatus(f)
 	if !caller.MayFor(access.SeeReplicaCount, f) {
 		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
@@ -80,7 +72,7 @@ func (s statusRoutes) serveFunctionList(w http.ResponseWriter, _ *http.Request, 
 	functions := slices.DeleteFunc(s.api.Functions.All(), func(f *replica.Function) bool {
 		return f.HasWorkers() && len(f.Replicas()) == 0
 	})
-	list := make([]functionStatus, len(functions)) // an empty list is [], never null
+	list := make([]procstatus.FunctionStatus, len(functions)) // an empty list is [], never null
 	for i, f := range functions {
 		list[i] = visibleStatus(&info.Caller, f)
 	}

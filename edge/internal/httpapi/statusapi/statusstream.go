@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -45,7 +46,7 @@ type stateEvent struct {
 }
 
 type functionState struct {
-	functionStatus
+	procstatus.FunctionStatus
 	*functionDetails // nil for external callers
 }
 
@@ -141,7 +142,7 @@ func (s Stream) visibleState(ctx context.Context, info *httpapi.RequestInfo) sta
 	}
 	event := stateEvent{Functions: make([]functionState, len(functions)), Queues: []queueState{}}
 	for i, f := range functions {
-		event.Functions[i].functionStatus = visibleStatus(&info.Caller, f)
+		event.Functions[i].FunctionStatus = visibleStatus(&info.Caller, f)
 		if !maySeeDetails(f) {
 			continue
 		}

@@ -1,13 +1,16 @@
 package statusapi
 
-import "github.com/slimfaas/slimfaas/edge/internal/httpapi"
+import (
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
+)
 
 // JSON has the types of the routes' bodies.
 var JSON = httpapi.JSONTypes{
 	Responses: map[string]any{
-		"GET /":                        homeResponse{},
-		"GET /status-functions":        []functionStatus{},
+		"GET /":                        procstatus.Overview{},
+		"GET /status-functions":        []procstatus.FunctionStatus{},
 		"GET /status-functions-stream": stateEvent{},
-		"GET /status-function/{}":      functionStatus{},
+		"GET /status-function/{}":      procstatus.FunctionStatus{},
 	},
 }

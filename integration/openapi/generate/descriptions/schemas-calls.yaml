@@ -257,7 +257,7 @@ schemas:
       TimeZone: The IANA time zone, or null for UTC.
       Problem: Why the schedule is currently unable to start a run.
   JobExplanation:
-    go: scaler/internal/jobs.Explanation
+    go: shared/procstatus.JobExplanation
     text: Why the runs of a job are running or waiting.
     fields:
       Job: The job's name.
@@ -271,7 +271,7 @@ schemas:
       Problems: *jobProblems
       Leader: The scaler that responded.
   ExplainedRun:
-    go: scaler/internal/jobs.ExplainedRun
+    go: shared/procstatus.ExplainedRun
     text: One run in the explanation of a job.
     fields:
       Id: *runId
@@ -317,7 +317,7 @@ schemas:
       EndsAt: When the item expires.
 
   NameRelease:
-    go: edge/internal/httpapi/operatorapi.nameRelease
+    go: shared/procstatus.NameRelease
     text: The result of releasing a short name.
     fields:
       Released: False if no project had the name.

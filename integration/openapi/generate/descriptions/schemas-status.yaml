@@ -1,7 +1,7 @@
 # The schemas of the status and operator routes.
 schemas:
   FunctionStatus:
-    go: edge/internal/httpapi/statusapi.functionStatus
+    go: shared/procstatus.FunctionStatus
     text: The replica counts of a function.
     fields:
       NumberReady: &ready The number of ready replicas.
@@ -45,7 +45,7 @@ schemas:
       Length: The number of unfinished async calls.
 
   Overview:
-    go: edge/internal/httpapi/statusapi.homeResponse
+    go: shared/procstatus.Overview
     text: An overview of the installation.
     fields:
       Version: The edge's version. Hidden from external callers on the public port.
@@ -55,7 +55,7 @@ schemas:
       Checks: The checks of `slimfaas doctor`. Only with `troubles` and `checks`.
       Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
   OverviewFunction:
-    go: edge/internal/httpapi/statusapi.homeFunction
+    go: shared/procstatus.ListedFunction
     text: A function in the overview. Health issues and the fields after them appear only with `troubles`.
     fields:
       State: >-
@@ -82,13 +82,13 @@ schemas:
       WakeOnData: True if a TCP connection wakes the function only after the client's first byte.
       ProxyProtocol: True if the edge sends a PROXY protocol v2 header to the replica.
   EdgePortStatus:
-    go: scaler/internal/controller.PortStatus
+    go: shared/procstatus.PortStatus
     text: A function's port and its state on the edges.
     fields:
       OpenOn: The edges that listen on the port.
       ClosedOn: The edges that do not. The explanation's warnings give the reasons.
   FunctionSummary:
-    go: edge/internal/dashboard.FunctionSummary
+    go: shared/procstatus.FunctionSummary
     text: Further facts about a function.
     fields:
       SleepsAt: &sleepsAt When the function will scale to zero if it gets no more calls, in Unix milliseconds.
@@ -97,20 +97,20 @@ schemas:
       Connections: &tcpConnections The number of open TCP connections, across all edges.
       Warning: &warning The first warning about the function's annotations.
   Link:
-    go: edge/internal/httpapi/statusapi.homeLink
+    go: shared/procstatus.Link
     text: A route that the overview links to.
     fields:
       Path: The route's path.
       About: What the route returns.
   PublicAddress:
-    go: edge/internal/httpapi/published.Address
+    go: shared/procstatus.Address
     text: Where users reach a function.
     fields:
       Port: &publicPort The public port, as seen from outside the edge's container.
       Host: The function's own host name (`SlimFaas/Host`).
       TLS: &publicTLS True if the public port serves HTTPS.
   HealthCheck:
-    go: edge/internal/health.Check
+    go: shared/function.Check
     text: The result of one check of `slimfaas doctor`.
     fields:
       Name: The check's name, such as `queue` or `certificates`.
@@ -119,7 +119,7 @@ schemas:
       Troubles: The issues that the check found.
       Notes: &notes Hints that do not count as problems. Their `Tone` is `note`.
   HealthIssue:
-    go: edge/internal/health.Issue
+    go: shared/function.Issue
     text: A condition that needs an operator's attention.
     fields:
       Kind: A stable identifier, such as `crashing`, `stuck` or `dead-letters`.
@@ -131,7 +131,7 @@ schemas:
       Do: What to do about it.
 
   Explanation:
-    go: scaler/internal/controller.Explanation
+    go: shared/procstatus.Explanation
     text: Why a function has its current number of replicas.
     fields:
       Function: *name
@@ -158,30 +158,27 @@ schemas:
       Warnings: Warnings about the function's configuration.
       Epoch: &epoch The election term of the leading scaler.
       Leader: The scaler that responded.
+      RateLimit: The rate limit of async calls and when their backlog will be done, in words.
+      OrderingKeys: Up to three ordering keys for which calls wait, each with the call that holds it, in words.
+      Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
   Cut:
-    go: scaler/internal/controller.Cut
+    go: shared/procstatus.Cut
     text: Work that was ended in order to stop a replica.
     fields:
       AgoMs: The time since then, in milliseconds.
       Detail: What was ended and why, and the setting that would have prevented it.
   FunctionExplanation:
-    go: >-
-      struct { Explanation; Holders []ConnectionHolder `json:"Holders,omitempty"`;
-      RateLimit string `json:"RateLimit,omitempty"`; OrderingKeys []string `json:"OrderingKeys,omitempty"` }
+    go: struct { Explanation }
     text: The scaler's explanation, and what the edges know about the function's clients.
-    fields:
-      RateLimit: The rate limit of async calls and when their backlog will be done, in words.
-      OrderingKeys: Up to three ordering keys for which calls wait, each with the call that holds it, in words.
-      Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
   ConnectionHolder:
-    go: edge/internal/httpapi/operatorapi.connectionHolder
+    go: shared/procstatus.ConnectionHolder
     text: A client that holds connections to a function open.
     fields:
       Address: The client's IP address.
       Connections: The number of its connections, across all edges.
       OpenForMs: The age of its oldest connection, in milliseconds.
   ReplicaCounts:
-    go: scaler/internal/controller.ReplicaCounts
+    go: shared/procstatus.ReplicaCounts
     text: A function's replicas by state.
     fields:
       Wanted: The number of replicas requested from the orchestrator.
@@ -189,7 +186,7 @@ schemas:
       Starting: The number of replicas that are starting.
       Draining: The number of replicas that are finishing their requests before they stop.
   DecisionInputs:
-    go: scaler/internal/controller.DecisionInputs
+    go: shared/procstatus.DecisionInputs
     text: The load and the settings from which the scaler decides.
     fields:
       InFlight: &inFlight The number of calls in progress, across all edges.
@@ -214,17 +211,17 @@ schemas:
       LiveEdges: The edges that are reporting their load.
       QueueReadAgoMs: The age of the scaler's copy of the queue's state, in milliseconds, or null if it has none.
   Override:
-    go: scaler/internal/controller.Override
+    go: shared/procstatus.Override
     text: A replica count that was set with `PUT /scale/{function}`.
     fields:
       Replicas: The number of replicas.
       ForMs: The remaining time, in milliseconds.
   Pause:
-    go: scaler/internal/controller.Pause
+    go: shared/procstatus.Pause
     text: The progress of a pause.
     fields: {Stopped: "True once no replica is left, not even a terminating one."}
   Scaling:
-    go: scaler/internal/controller.ScalingExplanation
+    go: shared/procstatus.ScalingExplanation
     text: The autoscaler's calculation.
     fields:
       Wanted: The number of replicas that the signals ask for.
@@ -234,7 +231,7 @@ schemas:
       Limits: The limits that changed the count.
       Changes: The latest changes, oldest first.
   ScalingSignal:
-    go: scaler/internal/controller.Signal
+    go: shared/procstatus.Signal
     text: A measurement that the autoscaler follows.
     fields:
       Name: The name of the target or trigger.
@@ -244,14 +241,14 @@ schemas:
       Replicas: The number of replicas that this signal asks for.
       Unknown: Why the signal has no value.
   ScalingLimit:
-    go: scaler/internal/controller.Limit
+    go: shared/procstatus.Limit
     text: A limit that the autoscaler applied.
     fields:
       Name: The limit's name.
       Replicas: The number of replicas after applying the limit.
       Words: A description of the limit.
   ScalingChange:
-    go: scaler/internal/controller.Change
+    go: shared/procstatus.Change
     text: A past change of the replica count.
     fields:
       AgoMs: The time since the change, in milliseconds.
@@ -327,7 +324,7 @@ schemas:
       ForSeconds: How long the count applies, in seconds. The default is 60, and the maximum is 30 days.
       Force: Stops replicas without waiting for the function's idle check. Running calls still finish.
   IdleCheckStatus:
-    go: scaler/internal/controller.IdleCheckStatus
+    go: shared/procstatus.IdleCheckStatus
     text: A function's idle check and its latest results.
     fields:
       Rule: When a replica counts as idle.
@@ -356,7 +353,7 @@ schemas:
       Reason: Why the function is not ready.
 
   Cluster:
-    go: edge/internal/httpapi/operatorapi.clusterStatus
+    go: shared/procstatus.Cluster
     text: The components of an installation.
     nullable: [Edges]
     fields:
@@ -365,7 +362,7 @@ schemas:
       Scaler: The leading scaler.
       Edges: The connected edges, or null if the queue has no leader to ask.
   ClusterQueue:
-    go: edge/internal/httpapi/operatorapi.clusterQueue
+    go: shared/procstatus.ClusterQueue
     text: The queue's Raft cluster, as one node sees it.
     fields:
       Node: The queue node that responded.
@@ -375,7 +372,7 @@ schemas:
       CommitIndex: The index of the last committed log entry.
       Members: The queue nodes.
   ClusterMember:
-    go: edge/internal/httpapi/operatorapi.clusterMember
+    go: shared/procstatus.ClusterMember
     text: A queue node.
     fields:
       Name: The node's name.
@@ -383,13 +380,13 @@ schemas:
       ApiAddress: The address at which edges and scalers reach it.
       Voter: Whether the node votes in elections.
   ClusterScaler:
-    go: edge/internal/httpapi/operatorapi.clusterScaler
+    go: shared/procstatus.ClusterScaler
     text: The leading scaler.
     fields:
       Leader: &scalerLeader The name of the leading scaler. Empty if unknown.
       Epoch: *epoch
   ClusterEdge:
-    go: edge/internal/httpapi/operatorapi.clusterEdge
+    go: shared/procstatus.ClusterEdge
     text: An edge that is connected to the queue.
     fields:
       Name: The edge's name.

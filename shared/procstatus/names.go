@@ -1,0 +1,7 @@
+package procstatus
+
+// NameRelease is the response to DELETE /names/{function}.
+type NameRelease struct {
+	Released bool   `json:"Released"`
+	Project  string `json:"Project"`
+}
