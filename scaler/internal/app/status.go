@@ -19,8 +19,8 @@ const (
 	maxNoteBytes           = wire.MaxBusMessage / 8
 )
 
-// respondWithStatus sends what this scaler reports to `slimfaas doctor`.
-func (a *App) respondWithStatus(ctx context.Context, replySubject string) {
+// handleStatus returns what this scaler reports to `slimfaas doctor`.
+func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.ExplainResponse, error) {
 	status := procstatus.New(a.Name, a.tls, nil)
 	if reporter, ok := a.Orchestrator.(orchestrator.PermissionReporter); ok {
 		status.UsesRbac = true
@@ -40,9 +40,7 @@ func (a *App) respondWithStatus(ctx context.Context, replySubject string) {
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
 		status.ServiceProblems = a.serviceProblems()
 	}
-	if err := a.bus.Respond(replySubject, &wire.ExplainResponse{Status: status}); err != nil {
-		a.Log.Debug("status not sent", "err", err)
-	}
+	return &wire.ExplainResponse{Status: status}, nil
 }
 
 // listConfigWarnings lists the warnings in order of name, and only counts those beyond maxWarningBytes.
