@@ -99,7 +99,7 @@ func (d *Deliverer) runAttempt(
 	startedAt := time.Now()
 	result := d.sendRequest(ctx, a, lease, &request, extraHeaders, responseMemory)
 	duration := time.Since(startedAt)
-	isPostponed := countAttempt(ctx, lease.Function, result, duration)
+	isPostponed := countAttempt(ctx, lease.Function, result, duration, attemptIndex > 0)
 	d.opts.RecentAttempts.Add(&wire.Attempt{
 		Function: grant.GetFunction(), Call: slices.Clone(a.id[:]), Replica: grant.GetReplica(), Number: attemptIndex + 1,
 		BeganUnixMs: startedAt.UnixMilli(), Postponed: isPostponed,
@@ -111,7 +111,7 @@ func (d *Deliverer) runAttempt(
 
 // countAttempt adds a finished attempt to the function's counters.
 func countAttempt(
-	ctx context.Context, f *replica.Function, result *wire.TryResult, duration time.Duration,
+	ctx context.Context, f *replica.Function, result *wire.TryResult, duration time.Duration, isRetry bool,
 ) (isPostponed bool) {
 	status := int(result.GetStatus())
 	if f.Spec().IsBusy(status, result.GetRetryAfterMs() > 0) {
@@ -121,7 +121,11 @@ func countAttempt(
 		return true
 	}
 	f.Calls.Record(counters.Async, counters.StatusClassOf(status), duration)
-	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
+	switch {
+	case errors.Is(ctx.Err(), context.Canceled): // withdrawn, or shutting down
+	case isRetry:
+		f.Outcomes.RecordRetry(status, duration)
+	default:
 		f.Outcomes.RecordAttempt(status, duration)
 	}
 	return false

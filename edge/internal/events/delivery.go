@@ -144,8 +144,8 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	}
 	// The status is 0 if there was no response.
 	d.fn.Calls.Record(counters.Event, counters.StatusClassOf(resp.Status), time.Since(startedAt))
-	if !errors.Is(ctx.Err(), context.Canceled) {
-		// Outcomes feeds the health checks, so a canceled call is left out.
+	if d.result.GetTries() == 1 && !errors.Is(ctx.Err(), context.Canceled) {
+		// Outcomes feeds the health checks, so retries and canceled calls are left out.
 		d.fn.Outcomes.Record(resp.Status)
 	}
 	if err == nil {

@@ -50,10 +50,16 @@ func (o *Outcomes) Record(status int) {
 	o.add(health.Call{FinishedAt: now, Failed: true, Status: status}, 1)
 }
 
-// RecordAttempt is like Record for an attempt of an async call, which also shows that the function's queue is
-// making progress.
+// RecordAttempt is like Record for the first attempt of an async call, which also shows that the function's queue
+// is making progress.
 func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 	o.Record(status)
+	o.RecordRetry(status, duration)
+}
+
+// RecordRetry notes the progress that a later attempt shows. It does not count as a call, or one bad message would
+// make the whole function look as if it were failing.
+func (o *Outcomes) RecordRetry(status int, duration time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lastAttemptAt = time.Now()
