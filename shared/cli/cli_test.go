@@ -43,6 +43,7 @@ var cannedResponses = map[string]string{
 	"POST /restart/web":       `{"Replicas":{"Wanted":0}}`,
 	"GET /async-calls": `[{"Id":"` + callID +
 		`","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,
+	"GET /dead-letters":      `[{"Function":"fib","Dead":1}]`,
 	"GET /dead-letters/fibb": `[]`,
 	"DELETE /async-calls":    `{"Cancelled":2}`,
 	"GET /async-calls/" + callID: `{"Id":"` + callID +

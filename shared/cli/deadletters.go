@@ -7,10 +7,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
@@ -78,17 +80,22 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 	return c
 }
 
-// listDeadLetters returns up to limit dead letters of the named functions, or of all functions if names is
-// empty.
+// listDeadLetters returns up to limit dead letters of the named functions. If names is empty, it covers all
+// functions, including those that have been removed.
 func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) ([]json.RawMessage, error) {
 	if len(names) == 0 {
-		functions, err := e.Functions(ctx)
+		var counts []callview.DeadLetterCount
+		err := e.DoJSON(ctx, http.MethodGet, "/dead-letters", nil, &counts)
+		if isNotFound(err) {
+			return nil, e.operatorOnlyError()
+		}
 		if err != nil {
 			return nil, err
 		}
-		for _, f := range functions {
-			names = append(names, f.Name)
+		for _, count := range counts {
+			names = append(names, count.Function)
 		}
+		slices.Sort(names)
 	}
 	deadLetters := []json.RawMessage{}
 	for _, name := range names {

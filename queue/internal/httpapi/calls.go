@@ -105,21 +105,15 @@ func (r request) listDeadLetters(ctx context.Context) (any, error) {
 	return toCallSummaries(calls, err)
 }
 
-// deadLetterCount is one element of GET /dead-letters: the number of dead letters of one function.
-type deadLetterCount struct {
-	Function    string `json:"Function"`
-	DeadLetters int    `json:"Dead"`
-}
-
 // countDeadLetters lists the functions that have dead letters, including functions that no longer exist.
 func (r request) countDeadLetters(ctx context.Context) (any, error) {
-	counts := []deadLetterCount{}
+	counts := []callview.DeadLetterCount{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for _, f := range m.Counters() {
 			if f.DeadLetters > 0 {
 				// PublicName converts the name under which the calls are stored to the one that operators
 				// see.
-				counts = append(counts, deadLetterCount{r.PublicName(f.Function), f.DeadLetters})
+				counts = append(counts, callview.DeadLetterCount{Function: r.PublicName(f.Function), DeadLetters: f.DeadLetters})
 			}
 		}
 	})

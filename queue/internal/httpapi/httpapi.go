@@ -74,7 +74,7 @@ var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
 	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
 	"GET /data":                     {request.summarizeData, data.Summary{}},
-	"GET /dead-letters":             {request.countDeadLetters, []deadLetterCount{}},
+	"GET /dead-letters":             {request.countDeadLetters, []callview.DeadLetterCount{}},
 	"GET /dead-letters/{}":          {request.listDeadLetters, []callview.Line{}},
 	"DELETE /dead-letters/{}":       {request.purgeDead, struct{ Purged uint64 }{}},
 	"POST /dead-letters/{}":         {request.rejectPostWithoutRedrive, nil},

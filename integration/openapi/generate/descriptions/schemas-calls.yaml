@@ -99,7 +99,7 @@ schemas:
     text: The result of retrying dead letters.
     fields: {Redriven: The number of calls that were queued again.}
   DeadLetterCount:
-    go: queue/internal/httpapi.deadLetterCount
+    go: shared/callview.DeadLetterCount
     text: The number of dead letters of one function.
     fields:
       Function: The function's name.
