@@ -148,7 +148,8 @@ func evaluateCheck(c function.Check, ignoredKinds []string) doctorCheck {
 	for _, note := range c.Notes {
 		if !slices.Contains(ignoredKinds, string(note.Kind)) {
 			check.Notes = append(check.Notes, doctorProblem{
-				Kind: string(note.Kind), Severity: "note", Text: note.Text, Reason: note.Reason, Remedy: note.Remedy,
+				Kind: string(note.Kind), Severity: "note", Function: note.Function, Job: note.Job,
+				Text: note.Text, Reason: note.Reason, Remedy: note.Remedy,
 			})
 		}
 	}

@@ -64,6 +64,9 @@ type Installation struct {
 	IssuesUnknown bool
 	// StreamNotes is the result of DescribeUnreadStreams.
 	StreamNotes []Issue
+	// RemovedFunctions are the stored calls of unknown functions, and RemovedJobs the unknown jobs that have schedules.
+	RemovedFunctions []*wire.FunctionDemand
+	RemovedJobs      []string
 
 	Processes []Process
 	// SessionsUnknown is true if the queue could not list the edges and scalers, so Processes may lack some.
@@ -99,7 +102,7 @@ var checks = []struct {
 	{"scaler", []Kind{NoLeadingScaler, NamespaceNotWatched}, checkScaler},
 	{"functions", []Kind{Crashing, HelperCrashing, CallsFailing, SlowStart, CallsStuck}, checkFunctions},
 	{"async calls", []Kind{KeyBlocked, StreamFull, StreamRefused, StreamExpired, DeadLetters}, checkAsyncCalls},
-	{"schedules", []Kind{ScheduleFailing}, checkStoredState("none failing or overdue")},
+	{"schedules", []Kind{ScheduleFailing}, checkSchedules},
 	{"annotations", []Kind{InvalidAnnotations}, checkAnnotations},
 	{"disk", []Kind{StoreFull}, checkDisks},
 	{"clocks", []Kind{ClockSkew}, checkClocks},
@@ -119,7 +122,7 @@ func Diagnose(in *Installation, now time.Time) []Check {
 			result.Unchecked = append(result.Unchecked, "The edge's health check did not finish in time.")
 		}
 		found := slices.DeleteFunc(slices.Clone(in.Issues), func(issue Issue) bool {
-			return !slices.Contains(check.kinds, issue.Kind)
+			return !slices.Contains(check.kinds, issue.Kind) || in.isAboutRemovedJob(issue)
 		})
 		result.Issues = append(found, result.Issues...)
 		results = append(results, result)
@@ -223,7 +226,7 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 		check.Summary += fmt.Sprintf(", %d paused", in.Paused)
 	}
 	check.Issues = findWakeLoops(in)
-	check.Notes = describeVanishedFunctions(in)
+	check.Notes = slices.Concat(describeVanishedFunctions(in), describeScalerNotes(in))
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
 	}
@@ -235,7 +238,7 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 
 func checkAsyncCalls(in *Installation, now time.Time) Check {
 	check := checkStoredState("no dead letters")(in, now)
-	check.Notes = in.StreamNotes
+	check.Notes = slices.Concat(in.StreamNotes, describeRemovedFunctions(in))
 	return check
 }
 

@@ -51,6 +51,28 @@ func (s *Service) LateSchedules(now time.Time) []*wire.LateSchedule {
 	return late
 }
 
+// RemovedJobsWithSchedules returns the names of the jobs that no longer exist, but still have schedules.
+func (s *Service) RemovedJobsWithSchedules() (names []string) {
+	catalog := s.jobCatalog()
+	if catalog == nil || catalog.GetUnavailable() != "" { // the jobs are unknown
+		return nil
+	}
+	hasSchedule := map[string]bool{}
+	s.config.Node.View(func(m *fsm.Machine) {
+		for _, schedule := range fsm.StateOf[*jobfsm.State](m).Schedules() {
+			hasSchedule[schedule.GetJob()] = true
+		}
+	})
+	listedName := job.ListedNames(catalog)
+	for name := range hasSchedule {
+		if findJobConfig(catalog, name) == nil {
+			names = append(names, listedName(name))
+		}
+	}
+	slices.Sort(names)
+	return names[:min(len(names), maxLateSchedules)]
+}
+
 // collectProgress copies the state of each schedule. In a schedule, Schedule is the JSON definition,
 // LastUnixMs is the latest due time for which a run was started, and DoneUnixMs the latest whose run
 // succeeded. In a run, Schedule is the ID of the schedule that started it, and InstantUnixMs is its due time.

@@ -93,6 +93,7 @@ func (s *Server) Demand(
 // counts of dead letters (permanently failed calls). It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.jobs.LateSchedules(time.Now())
+	report.RemovedJobs = s.jobs.RemovedJobsWithSchedules()
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
 	report.UnreadStreams = s.streamAPI.UnreadStreams(time.Now())
 	report.StreamProblems = s.streamProblems(time.Now().UnixMilli())

@@ -38,6 +38,7 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 		}
 		status.VanishedFunctions = vanishedNotes(a.vanishedFunctions(ctx))
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
+		status.Notes = a.statusNotes(ctx)
 		status.ServiceProblems = a.serviceProblems()
 	}
 	return &wire.ExplainResponse{Status: status}, nil

@@ -53,7 +53,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: st.describeNext(f),
 		Command: f.Command, Images: f.Images,
 		Restarting:      st.restart != nil,
-		WaitingFor:      concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls),
+		WaitingFor:      concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls, st.describeGroupWait()),
 		Port:            describePort(f),
 		NotReadyReasons: notReadyReasons(f, st.lastPublished.unavailableReasons),
 		Problems:        concatNonNil(f.ConfigErrors),

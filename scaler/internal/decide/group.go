@@ -169,6 +169,9 @@ func (p *groupPass) plan(turns map[string]Turn) {
 		case holder == nil:
 		case m != holder:
 			t.Holder, t.holderCannotStop = holder.Name, !holder.canStop()
+			if slices.Contains(waiters, m) {
+				t.WaitsFor = p.usersOf(holder)
+			}
 			if m.isWanted() && m.canStop() { // something else has started it
 				t.yieldsTo = holder.Name
 			}

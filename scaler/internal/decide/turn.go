@@ -14,6 +14,8 @@ type Turn struct {
 	MayStart bool
 	// Holder names the member that keeps the function, or one of its dependencies, from running.
 	Holder string
+	// WaitsFor lists the Holder and its dependents, if the function is a member that has work and waits for its turn.
+	WaitsFor []*Function
 	// AwaitsCallbacks is true if the function is yielding, and its async calls await their callback. It should run
 	// until those arrive or its drain times out.
 	AwaitsCallbacks bool

@@ -74,3 +74,15 @@ func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, 
 		slices.Concat(running[:min(len(running), maxExplainedRuns)], queued[:min(len(queued), maxExplainedRuns)])...)
 	return e, found || len(e.Runs) > 0
 }
+
+// DependenciesByJob returns the functions that each job depends on, by the name under which users see the job.
+func (c *Controller) DependenciesByJob() map[string][]string {
+	jobs, _, _, _ := c.cache.snapshot()
+	byJob := map[string][]string{}
+	for name, configured := range jobs {
+		if dependsOn := configured.Configuration.DependsOn; len(dependsOn) > 0 {
+			byJob[c.listedName(jobs, name)] = c.ResolveDependencies(configured.Namespace, dependsOn)
+		}
+	}
+	return byJob
+}

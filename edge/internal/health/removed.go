@@ -1,0 +1,62 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The kinds of note about what a removed function or job has left in the queue.
+const (
+	RemovedFunction Kind = "removed-function"
+	RemovedJob      Kind = "removed-job"
+)
+
+// describeRemovedFunctions returns a note for each function that has stored calls, but no longer exists.
+func describeRemovedFunctions(in *Installation) (notes []Issue) {
+	if in.IssuesUnknown || in.hasIssue(FunctionTableNotSynced) { // the edge may just not know the function yet
+		return nil
+	}
+	for _, d := range in.RemovedFunctions {
+		name := d.GetFunction()
+		if count := d.GetQueued() + d.GetWaiting() + d.GetRunning() + d.GetAwaiting(); count > 0 {
+			notes = append(notes, Issue{
+				Kind: RemovedFunction, Severity: Note, Function: name,
+				Text:   fmt.Sprintf("%s no longer exists, but has unfinished async calls (%d).", name, count),
+				Reason: "They are delivered if the function returns before they expire.",
+				Remedy: fmt.Sprintf("Restore the function, or cancel the calls with `slimfaas calls rm %s --all`.", name),
+			})
+		}
+		if d.GetDead() > 0 {
+			notes = append(notes, Issue{
+				Kind: RemovedFunction, Severity: Note, Function: name,
+				Text:   fmt.Sprintf("%s no longer exists, but has dead letters (%d).", name, d.GetDead()),
+				Reason: "They are kept until they expire.",
+				Remedy: fmt.Sprintf("See them with `slimfaas dead-letters ls %[1]s`, and delete them with "+
+					"`slimfaas dead-letters purge %[1]s --all`.", name),
+			})
+		}
+	}
+	slices.SortStableFunc(notes, func(a, b Issue) int { return cmp.Compare(a.Function, b.Function) })
+	return notes
+}
+
+func checkSchedules(in *Installation, now time.Time) Check {
+	check := checkStoredState("none failing or overdue")(in, now)
+	for _, name := range in.RemovedJobs {
+		check.Notes = append(check.Notes, Issue{
+			Kind: RemovedJob, Severity: Note, Job: name,
+			Text:   fmt.Sprintf("Job %s no longer exists, but still has a schedule.", name),
+			Reason: "The schedule starts no runs until the job returns.",
+			Remedy: fmt.Sprintf("Restore the job, or list its schedules with GET /job-schedules/%[1]s and delete each with "+
+				"DELETE /job-schedules/%[1]s/ID.", name),
+		})
+	}
+	return check
+}
+
+// isAboutRemovedJob reports whether a note of checkSchedules replaces the issue.
+func (in *Installation) isAboutRemovedJob(issue Issue) bool {
+	return issue.Kind == ScheduleFailing && slices.Contains(in.RemovedJobs, issue.Job)
+}

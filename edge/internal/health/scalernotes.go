@@ -1,0 +1,40 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// The kinds of note that come from the leading scaler.
+const (
+	UnknownDependency Kind = "unknown-dependency"
+	GroupWait         Kind = "group-wait"
+)
+
+// describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
+func describeScalerNotes(in *Installation) (notes []Issue) {
+	for _, p := range in.Processes {
+		for _, n := range p.Status.GetNotes() {
+			note := Issue{Severity: Note, Function: n.GetFunction(), Job: n.GetJob()}
+			name := cmp.Or(n.GetFunction(), "Job "+n.GetJob())
+			switch n.GetKind() {
+			case wire.NoteKind_NOTE_KIND_UNKNOWN_DEPENDENCY:
+				note.Kind = UnknownDependency
+				note.Text = fmt.Sprintf("%s depends on %s, which is not a known function.", name, n.GetDetail())
+				note.Reason = "SlimFaas neither wakes such a dependency nor waits for it."
+				note.Remedy = "If the name is misspelt, correct it in DependsOn. `slimfaas ls` lists the functions."
+			case wire.NoteKind_NOTE_KIND_GROUP_WAIT:
+				note.Kind = GroupWait
+				note.Text = name + " is waiting for its turn in an exclusive group."
+				note.Reason = "It waits for " + n.GetDetail() + "."
+				note.Remedy = "If that work never ends, close its client, or lower SCALER_DRAIN_TIMEOUT."
+			default:
+				continue
+			}
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}

@@ -1,0 +1,42 @@
+package app
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// statusNotes returns the leader's notes for `slimfaas doctor`, as far as they fit into maxNoteBytes.
+func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
+	size := 0
+	add := func(note *wire.StatusNote) {
+		size += proto.Size(note)
+		if size <= maxNoteBytes {
+			notes = append(notes, note)
+		}
+	}
+	addUnknown := func(function, job string, dependencies []string) {
+		for _, name := range dependencies {
+			if len(a.dependencyWarnings(name)) > 0 {
+				add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_UNKNOWN_DEPENDENCY, Function: function, Job: job, Detail: name})
+			}
+		}
+	}
+	waits := a.controller.GroupWaits(ctx)
+	for _, name := range slices.Sorted(maps.Keys(waits)) {
+		add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_GROUP_WAIT, Function: name, Detail: waits[name]})
+	}
+	functions := a.workloads.Snapshot().Functions
+	for _, name := range slices.Sorted(maps.Keys(functions)) {
+		addUnknown(name, "", functions[name].Spec.DependsOn)
+	}
+	byJob := a.jobs.DependenciesByJob()
+	for _, name := range slices.Sorted(maps.Keys(byJob)) {
+		addUnknown("", name, byJob[name])
+	}
+	return notes
+}
