@@ -1,24 +1,53 @@
 package function
 
-import "strings"
+// ReasonCode is a stable code for why a function has its replica count. Programs decide by it, and only show the text
+// beside it. Later releases may add codes.
+type ReasonCode string
 
-// Parts of the scaler's reasons that other programs match on. They must not change, because programs of
-// different releases run side by side. DisplayReason translates them for people.
+// The codes of a function that nothing needs.
 const (
-	// ReasonIdle is the reason for an awake function that is only waiting for its idle timeout.
-	ReasonIdle = "it was active within its idle time"
-	// ReasonAsleepPrefix begins the reason for a function that is asleep.
-	ReasonAsleepPrefix = "it sleeps: "
-	// ReasonAsleep is the reason for a function that is asleep because nothing needs it.
-	ReasonAsleep = ReasonAsleepPrefix + "nobody calls it"
+	CodeAsleep        ReasonCode = "Asleep"
+	CodeIdle          ReasonCode = "Idle"        // it only waits for its idle timeout
+	CodeIdleTimeout   ReasonCode = "IdleTimeout" // that timeout has passed
+	CodeIdleCheck     ReasonCode = "IdleCheck"   // its idle check has not passed
+	CodeMinimum       ReasonCode = "Minimum"     // SlimFaas/ReplicasMin
+	CodeNoScaleDown   ReasonCode = "NoScaleDown" // the orchestrator's state or configuration keeps it awake
+	CodeCompleted     ReasonCode = "Completed"
+	CodeStoppedByUser ReasonCode = "StoppedByUser"
 )
 
-var reasonTranslator = strings.NewReplacer(
-	ReasonIdle, "idle, waiting for its idle timeout",
-	ReasonAsleep, "no recent calls",
-	ReasonAsleepPrefix, "",
+// The codes of a function that is needed.
+const (
+	CodeCalls          ReasonCode = "Calls"
+	CodeOpenStream     ReasonCode = "OpenStream"
+	CodeOpenConnection ReasonCode = "OpenConnection"
+	CodeRateLimited    ReasonCode = "RateLimited"
+	CodeWakeRequested  ReasonCode = "WakeRequested"
+	CodeWoken          ReasonCode = "Woken" // an earlier wake has yet to start it
+	CodeSchedule       ReasonCode = "Schedule"
+	CodeTrigger        ReasonCode = "Trigger"
+	CodeDeployed       ReasonCode = "Deployed"
+	CodeBusy           ReasonCode = "Busy"           // with work that only the orchestrator sees
+	CodeNeededByOthers ReasonCode = "NeededByOthers" // by a dependent, or by its wake group
+	CodeAutoscaled     ReasonCode = "Autoscaled"
 )
 
-// DisplayReason returns the text to show for a scaler's reason for a replica count. It is meant to appear next
-// to the function's state, which it does not repeat. Programs must compare the original reason, not this text.
-func DisplayReason(reason string) string { return reasonTranslator.Replace(reason) }
+// The codes of a function that waits.
+const (
+	CodeStarting       ReasonCode = "Starting"
+	CodeDependencies   ReasonCode = "Dependencies"
+	CodeOldReplica     ReasonCode = "OldReplica"
+	CodeUnschedulable  ReasonCode = "Unschedulable"
+	CodeExclusiveGroup ReasonCode = "ExclusiveGroup"
+)
+
+// The codes of a function whose replica count is not chosen automatically.
+const (
+	CodeOverride         ReasonCode = "Override"
+	CodeSleepRequested   ReasonCode = "SleepRequested" // an override of 0, which work may delay
+	CodeKeepAwake        ReasonCode = "KeepAwake"
+	CodePaused           ReasonCode = "Paused"
+	CodeRestarting       ReasonCode = "Restarting"
+	CodeInvalid          ReasonCode = "Invalid"
+	CodeScaledExternally ReasonCode = "ScaledExternally"
+)

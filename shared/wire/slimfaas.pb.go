@@ -378,6 +378,55 @@ func (CallState) EnumDescriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{5}
 }
 
+type NoteKind int32
+
+const (
+	NoteKind_NOTE_KIND_UNSPECIFIED        NoteKind = 0
+	NoteKind_NOTE_KIND_UNKNOWN_DEPENDENCY NoteKind = 1 // the detail is the name in DependsOn
+	NoteKind_NOTE_KIND_GROUP_WAIT         NoteKind = 2 // the detail is the work that keeps a member of an exclusive group waiting
+)
+
+// Enum value maps for NoteKind.
+var (
+	NoteKind_name = map[int32]string{
+		0: "NOTE_KIND_UNSPECIFIED",
+		1: "NOTE_KIND_UNKNOWN_DEPENDENCY",
+		2: "NOTE_KIND_GROUP_WAIT",
+	}
+	NoteKind_value = map[string]int32{
+		"NOTE_KIND_UNSPECIFIED":        0,
+		"NOTE_KIND_UNKNOWN_DEPENDENCY": 1,
+		"NOTE_KIND_GROUP_WAIT":         2,
+	}
+)
+
+func (x NoteKind) Enum() *NoteKind {
+	p := new(NoteKind)
+	*p = x
+	return p
+}
+
+func (x NoteKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NoteKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_slimfaas_proto_enumTypes[6].Descriptor()
+}
+
+func (NoteKind) Type() protoreflect.EnumType {
+	return &file_slimfaas_proto_enumTypes[6]
+}
+
+func (x NoteKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NoteKind.Descriptor instead.
+func (NoteKind) EnumDescriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+}
+
 // NestedCalls says whose calls a replica takes while other new calls are held back. A request in progress may need
 // them in order to finish.
 type NestedCalls int32
@@ -413,11 +462,11 @@ func (x NestedCalls) String() string {
 }
 
 func (NestedCalls) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[6].Descriptor()
+	return file_slimfaas_proto_enumTypes[7].Descriptor()
 }
 
 func (NestedCalls) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[6]
+	return &file_slimfaas_proto_enumTypes[7]
 }
 
 func (x NestedCalls) Number() protoreflect.EnumNumber {
@@ -426,7 +475,7 @@ func (x NestedCalls) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NestedCalls.Descriptor instead.
 func (NestedCalls) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+	return file_slimfaas_proto_rawDescGZIP(), []int{7}
 }
 
 // KeepAwake is the effect of `slimfaas wake-all` on one function.
@@ -463,11 +512,11 @@ func (x KeepAwake) String() string {
 }
 
 func (KeepAwake) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[7].Descriptor()
+	return file_slimfaas_proto_enumTypes[8].Descriptor()
 }
 
 func (KeepAwake) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[7]
+	return &file_slimfaas_proto_enumTypes[8]
 }
 
 func (x KeepAwake) Number() protoreflect.EnumNumber {
@@ -476,7 +525,7 @@ func (x KeepAwake) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeepAwake.Descriptor instead.
 func (KeepAwake) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{7}
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
 }
 
 type ReplicaState int32
@@ -521,11 +570,11 @@ func (x ReplicaState) String() string {
 }
 
 func (ReplicaState) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[8].Descriptor()
+	return file_slimfaas_proto_enumTypes[9].Descriptor()
 }
 
 func (ReplicaState) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[8]
+	return &file_slimfaas_proto_enumTypes[9]
 }
 
 func (x ReplicaState) Number() protoreflect.EnumNumber {
@@ -534,7 +583,7 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+	return file_slimfaas_proto_rawDescGZIP(), []int{9}
 }
 
 // Closure says which connections to a replica the edges must close.
@@ -574,11 +623,11 @@ func (x Closure) String() string {
 }
 
 func (Closure) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[9].Descriptor()
+	return file_slimfaas_proto_enumTypes[10].Descriptor()
 }
 
 func (Closure) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[9]
+	return &file_slimfaas_proto_enumTypes[10]
 }
 
 func (x Closure) Number() protoreflect.EnumNumber {
@@ -587,7 +636,7 @@ func (x Closure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Closure.Descriptor instead.
 func (Closure) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{9}
+	return file_slimfaas_proto_rawDescGZIP(), []int{10}
 }
 
 type ProbeKind int32
@@ -626,11 +675,11 @@ func (x ProbeKind) String() string {
 }
 
 func (ProbeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[10].Descriptor()
+	return file_slimfaas_proto_enumTypes[11].Descriptor()
 }
 
 func (ProbeKind) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[10]
+	return &file_slimfaas_proto_enumTypes[11]
 }
 
 func (x ProbeKind) Number() protoreflect.EnumNumber {
@@ -639,7 +688,7 @@ func (x ProbeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProbeKind.Descriptor instead.
 func (ProbeKind) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{10}
+	return file_slimfaas_proto_rawDescGZIP(), []int{11}
 }
 
 // NotLeader is the error detail that a follower returns. leader_api is empty if it knows of no leader.
@@ -5413,6 +5462,7 @@ type ProcessStatus struct {
 	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                                                                                       // the scaler runs on Kubernetes
 	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                                                                           // edges only: who last woke each function in a wake loop
 	StateHashes        map[uint64]uint64      `protobuf:"bytes,85,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // queue nodes only: of their recent states, by log index
+	Notes              []*StatusNote          `protobuf:"bytes,89,rep,name=notes,proto3" json:"notes,omitempty"`                                                                                                             // only the leading scaler
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5538,6 +5588,82 @@ func (x *ProcessStatus) GetStateHashes() map[uint64]uint64 {
 	return nil
 }
 
+func (x *ProcessStatus) GetNotes() []*StatusNote {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// StatusNote is a fact about a function or job that `slimfaas doctor` mentions without failing.
+type StatusNote struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          NoteKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=slimfaas.v1.NoteKind" json:"kind,omitempty"`
+	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
+	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StatusNote) Reset() {
+	*x = StatusNote{}
+	mi := &file_slimfaas_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StatusNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StatusNote) ProtoMessage() {}
+
+func (x *StatusNote) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StatusNote.ProtoReflect.Descriptor instead.
+func (*StatusNote) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *StatusNote) GetKind() NoteKind {
+	if x != nil {
+		return x.Kind
+	}
+	return NoteKind_NOTE_KIND_UNSPECIFIED
+}
+
+func (x *StatusNote) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *StatusNote) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *StatusNote) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 type CertificateStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Use             string                 `protobuf:"bytes,1,opt,name=use,proto3" json:"use,omitempty"` // internal, CA or public
@@ -5549,7 +5675,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5687,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5700,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CertificateStatus) GetUse() string {
@@ -5609,7 +5735,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5747,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5760,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DiskStatus) GetUsedPercent() float64 {
@@ -5676,7 +5802,7 @@ type AccessSettings struct {
 
 func (x *AccessSettings) Reset() {
 	*x = AccessSettings{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5688,7 +5814,7 @@ func (x *AccessSettings) String() string {
 func (*AccessSettings) ProtoMessage() {}
 
 func (x *AccessSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5701,7 +5827,7 @@ func (x *AccessSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
 func (*AccessSettings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AccessSettings) GetLoopbackOnly() bool {
@@ -5773,7 +5899,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +5911,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +5924,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ProxyName) GetName() string {
@@ -5843,7 +5969,7 @@ type AmbiguousName struct {
 
 func (x *AmbiguousName) Reset() {
 	*x = AmbiguousName{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5855,7 +5981,7 @@ func (x *AmbiguousName) String() string {
 func (*AmbiguousName) ProtoMessage() {}
 
 func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5868,7 +5994,7 @@ func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
 func (*AmbiguousName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AmbiguousName) GetName() string {
@@ -5910,7 +6036,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5922,7 +6048,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5935,7 +6061,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5963,7 +6089,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6101,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6114,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -6025,7 +6151,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6163,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6176,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -6097,7 +6223,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6109,7 +6235,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6122,7 +6248,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Member) GetName() string {
@@ -6182,7 +6308,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6194,7 +6320,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6333,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 type NodeResponse struct {
@@ -6226,7 +6352,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6364,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6377,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6320,7 +6446,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6332,7 +6458,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6345,7 +6471,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6372,7 +6498,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6510,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6523,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6425,7 +6551,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6437,7 +6563,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6450,7 +6576,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6484,7 +6610,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6496,7 +6622,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6509,7 +6635,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6535,7 +6661,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6673,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6686,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6578,7 +6704,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6590,7 +6716,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6603,7 +6729,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 type BackupRequest struct {
@@ -6614,7 +6740,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6752,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6765,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 type BackupResponse struct {
@@ -6656,7 +6782,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +6794,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +6807,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6755,7 +6881,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6767,7 +6893,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6780,7 +6906,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6841,7 +6967,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +6979,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +6992,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6887,7 +7013,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,7 +7025,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6912,7 +7038,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -7004,14 +7130,18 @@ type FunctionRecord struct {
 	// waiting for a call that an edge holds back, so edges let those through from time to time.
 	ReleasesHeldCalls bool `protobuf:"varint,92,opt,name=releases_held_calls,json=releasesHeldCalls,proto3" json:"releases_held_calls,omitempty"`
 	// yields_group is set while the function, or one of its dependencies, hands over its exclusive group.
-	YieldsGroup   bool `protobuf:"varint,93,opt,name=yields_group,json=yieldsGroup,proto3" json:"yields_group,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	YieldsGroup bool `protobuf:"varint,93,opt,name=yields_group,json=yieldsGroup,proto3" json:"yields_group,omitempty"`
+	// reason_code is the function.ReasonCode of reason. Older scalers omit it, so read it with FunctionRecord.Code.
+	ReasonCode string `protobuf:"bytes,140,opt,name=reason_code,json=reasonCode,proto3" json:"reason_code,omitempty"`
+	// last_failed_start is set until a start succeeds, the function changes or another scaler leads.
+	LastFailedStart *FailedStart `protobuf:"bytes,141,opt,name=last_failed_start,json=lastFailedStart,proto3" json:"last_failed_start,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7023,7 +7153,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7036,7 +7166,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -7298,6 +7428,81 @@ func (x *FunctionRecord) GetYieldsGroup() bool {
 	return false
 }
 
+func (x *FunctionRecord) GetReasonCode() string {
+	if x != nil {
+		return x.ReasonCode
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetLastFailedStart() *FailedStart {
+	if x != nil {
+		return x.LastFailedStart
+	}
+	return nil
+}
+
+// FailedStart describes a start after which a replica did not take calls.
+type FailedStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"` // a function.Cause
+	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	AtUnixMs      int64                  `protobuf:"varint,3,opt,name=at_unix_ms,json=atUnixMs,proto3" json:"at_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedStart) Reset() {
+	*x = FailedStart{}
+	mi := &file_slimfaas_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedStart) ProtoMessage() {}
+
+func (x *FailedStart) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
+func (*FailedStart) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *FailedStart) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *FailedStart) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *FailedStart) GetAtUnixMs() int64 {
+	if x != nil {
+		return x.AtUnixMs
+	}
+	return 0
+}
+
 // OperatorStop is what a new leading scaler needs to continue a restart or pause.
 type OperatorStop struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -7311,7 +7516,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7528,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7541,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7387,7 +7592,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7399,7 +7604,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7412,7 +7617,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7485,7 +7690,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7702,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7715,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7575,14 +7780,17 @@ type Replica struct {
 	Serves bool `protobuf:"varint,23,opt,name=serves,proto3" json:"serves,omitempty"`
 	// identity, if set, decides by which addresses the replica is recognized as a caller, in any state. Local processes
 	// and the replicas of older scalers have none, and are recognized by host unless they are gone.
-	Identity      *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
+	Identity *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
+	// cause and crash_count are the code of detail. Older scalers omit them, so read them with Replica.Condition.
+	Cause         string `protobuf:"bytes,40,opt,name=cause,proto3" json:"cause,omitempty"`
+	CrashCount    uint32 `protobuf:"varint,41,opt,name=crash_count,json=crashCount,proto3" json:"crash_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7802,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7815,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Replica) GetName() string {
@@ -7736,6 +7944,20 @@ func (x *Replica) GetIdentity() *Identity {
 	return nil
 }
 
+func (x *Replica) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Replica) GetCrashCount() uint32 {
+	if x != nil {
+		return x.CrashCount
+	}
+	return 0
+}
+
 // Identity lists the addresses that belong to one replica or job run alone.
 type Identity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7747,7 +7969,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7759,7 +7981,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7772,7 +7994,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7801,7 +8023,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7813,7 +8035,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7826,7 +8048,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7854,7 +8076,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7866,7 +8088,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7879,7 +8101,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7909,7 +8131,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7921,7 +8143,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,7 +8156,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7992,7 +8214,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8004,7 +8226,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8017,7 +8239,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8094,7 +8316,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8106,7 +8328,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8119,7 +8341,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8145,7 +8367,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8157,7 +8379,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8170,7 +8392,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8191,7 +8413,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8203,7 +8425,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8216,7 +8438,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8251,7 +8473,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8263,7 +8485,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8276,7 +8498,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8306,7 +8528,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +8540,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +8553,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8368,7 +8590,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8380,7 +8602,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8393,7 +8615,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8439,7 +8661,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8451,7 +8673,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8464,7 +8686,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8543,7 +8765,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8555,7 +8777,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8568,7 +8790,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8603,7 +8825,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8615,7 +8837,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8628,7 +8850,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8699,7 +8921,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8711,7 +8933,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8724,7 +8946,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8903,7 +9125,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8915,7 +9137,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8928,7 +9150,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8983,7 +9205,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8995,7 +9217,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9008,7 +9230,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9038,7 +9260,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9050,7 +9272,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9063,7 +9285,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9100,7 +9322,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9112,7 +9334,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9125,7 +9347,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9220,7 +9442,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9232,7 +9454,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9245,7 +9467,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9287,7 +9509,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9299,7 +9521,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9312,7 +9534,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9349,7 +9571,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9583,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9596,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Client) GetFunction() string {
@@ -9415,7 +9637,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9427,7 +9649,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9440,7 +9662,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9481,7 +9703,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9493,7 +9715,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9506,7 +9728,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9590,13 +9812,14 @@ type DemandReport struct {
 	Unwatched      []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                 // functions whose calls wait because their namespace is not watched or not known
 	StreamProblems []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"` // at most 1,000; only with with_trouble
 	UnreadStreams  []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`    // at most 10; only with with_trouble
+	RemovedJobs    []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`          // those that still have schedules; at most 1,000; only with with_trouble
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9608,7 +9831,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9621,7 +9844,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9715,6 +9938,13 @@ func (x *DemandReport) GetUnreadStreams() []*UnreadStream {
 	return nil
 }
 
+func (x *DemandReport) GetRemovedJobs() []string {
+	if x != nil {
+		return x.RemovedJobs
+	}
+	return nil
+}
+
 // UnreadStream is a stream that receives messages, but has neither a subscriber nor a reader.
 type UnreadStream struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9726,7 +9956,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9738,7 +9968,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9751,7 +9981,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -9782,7 +10012,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9794,7 +10024,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9807,7 +10037,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -9859,7 +10089,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9871,7 +10101,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9884,7 +10114,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -9955,7 +10185,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9967,7 +10197,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9980,7 +10210,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10129,7 +10359,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10141,7 +10371,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10154,7 +10384,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -10198,7 +10428,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10210,7 +10440,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10223,7 +10453,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -10264,7 +10494,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10276,7 +10506,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10289,7 +10519,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -10310,7 +10540,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10322,7 +10552,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10335,7 +10565,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -10363,7 +10593,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10375,7 +10605,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10388,7 +10618,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10460,7 +10690,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10472,7 +10702,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10485,7 +10715,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -10525,7 +10755,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10537,7 +10767,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10550,7 +10780,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -10608,7 +10838,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10620,7 +10850,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10633,7 +10863,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -10674,7 +10904,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10686,7 +10916,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10699,7 +10929,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -10759,7 +10989,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10771,7 +11001,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10784,7 +11014,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -10843,7 +11073,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10855,7 +11085,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10868,7 +11098,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{133}
+	return file_slimfaas_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -10900,13 +11130,14 @@ type EventResult struct {
 	Tries         uint32                 `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"`
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	DurationMs    uint64                 `protobuf:"varint,6,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Skipped       bool                   `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"` // the event's path is private to the subscriber
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10918,7 +11149,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10931,7 +11162,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{134}
+	return file_slimfaas_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -10974,6 +11205,13 @@ func (x *EventResult) GetDurationMs() uint64 {
 		return x.DurationMs
 	}
 	return 0
+}
+
+func (x *EventResult) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
 }
 
 var File_slimfaas_proto protoreflect.FileDescriptor
@@ -11343,7 +11581,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xea\x05\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\x99\x06\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -11358,10 +11596,17 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
 	"\x06wakers\x18\n" +
 	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\x12N\n" +
-	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x1a>\n" +
+	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x12-\n" +
+	"\x05notes\x18Y \x03(\v2\x17.slimfaas.v1.StatusNoteR\x05notes\x1a>\n" +
 	"\x10StateHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"}\n" +
+	"\n" +
+	"StatusNote\x12)\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x15.slimfaas.v1.NoteKindR\x04kind\x12\x1a\n" +
+	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x10\n" +
+	"\x03job\x18\x03 \x01(\tR\x03job\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"}\n" +
 	"\x11CertificateStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
 	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
@@ -11460,8 +11705,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xea\n" +
-	"\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd3\v\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -11501,7 +11745,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\x12(\n" +
 	"\x10longest_drain_ms\x18[ \x01(\x04R\x0elongestDrainMs\x12.\n" +
 	"\x13releases_held_calls\x18\\ \x01(\bR\x11releasesHeldCalls\x12!\n" +
-	"\fyields_group\x18] \x01(\bR\vyieldsGroup\"\xbe\x01\n" +
+	"\fyields_group\x18] \x01(\bR\vyieldsGroup\x12 \n" +
+	"\vreason_code\x18\x8c\x01 \x01(\tR\n" +
+	"reasonCode\x12E\n" +
+	"\x11last_failed_start\x18\x8d\x01 \x01(\v2\x18.slimfaas.v1.FailedStartR\x0flastFailedStart\"Y\n" +
+	"\vFailedStart\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1c\n" +
+	"\n" +
+	"at_unix_ms\x18\x03 \x01(\x03R\batUnixMs\"\xbe\x01\n" +
 	"\fOperatorStop\x12\"\n" +
 	"\n" +
 	"timeout_ms\x18\x01 \x01(\x04H\x00R\ttimeoutMs\x88\x01\x01\x12\"\n" +
@@ -11524,7 +11776,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06remedy\x18\x03 \x01(\tR\x06remedy\x12(\n" +
-	"\x10handover_unix_ms\x18\x04 \x01(\x03R\x0ehandoverUnixMs\"\xa1\x05\n" +
+	"\x10handover_unix_ms\x18\x04 \x01(\x03R\x0ehandoverUnixMs\"\xd8\x05\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -11545,7 +11797,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fnested_calls\x18\x15 \x01(\x0e2\x18.slimfaas.v1.NestedCallsR\vnestedCalls\x12%\n" +
 	"\x0eawaits_restart\x18\x16 \x01(\bR\rawaitsRestart\x12\x16\n" +
 	"\x06serves\x18\x17 \x01(\bR\x06serves\x121\n" +
-	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\"[\n" +
+	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\x12\x14\n" +
+	"\x05cause\x18( \x01(\tR\x05cause\x12\x1f\n" +
+	"\vcrash_count\x18) \x01(\rR\n" +
+	"crashCount\"[\n" +
 	"\bIdentity\x125\n" +
 	"\taddresses\x18\x01 \x03(\v2\x17.slimfaas.v1.OwnAddressR\taddresses\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\"D\n" +
@@ -11699,7 +11954,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\rR\badmitted\x12\x16\n" +
 	"\x06served\x18\v \x01(\rR\x06served\x12-\n" +
 	"\x12served_connections\x18\f \x01(\rR\x11servedConnections\x12\x18\n" +
-	"\aexpired\x18\r \x01(\rR\aexpired\"\xa5\x04\n" +
+	"\aexpired\x18\r \x01(\rR\aexpired\"\xc8\x04\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -11714,7 +11969,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\x12\x1c\n" +
 	"\tunwatched\x18\v \x03(\tR\tunwatched\x12C\n" +
 	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\x12@\n" +
-	"\x0eunread_streams\x18K \x03(\v2\x19.slimfaas.v1.UnreadStreamR\runreadStreams\"@\n" +
+	"\x0eunread_streams\x18K \x03(\v2\x19.slimfaas.v1.UnreadStreamR\runreadStreams\x12!\n" +
+	"\fremoved_jobs\x18Y \x03(\tR\vremovedJobs\"@\n" +
 	"\fUnreadStream\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x18\n" +
 	"\asimilar\x18\x02 \x01(\tR\asimilar\"\x99\x01\n" +
@@ -11823,7 +12079,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0fEventShareReply\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x122\n" +
-	"\aresults\x18\x03 \x03(\v2\x18.slimfaas.v1.EventResultR\aresults\"\xa8\x01\n" +
+	"\aresults\x18\x03 \x03(\v2\x18.slimfaas.v1.EventResultR\aresults\"\xc2\x01\n" +
 	"\vEventResult\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\tR\areplica\x12\x16\n" +
@@ -11831,7 +12087,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05tries\x18\x04 \x01(\rR\x05tries\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1f\n" +
 	"\vduration_ms\x18\x06 \x01(\x04R\n" +
-	"durationMs*\xd0\x01\n" +
+	"durationMs\x12\x18\n" +
+	"\askipped\x18\a \x01(\bR\askipped*\xd0\x01\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aCODE_OK\x10\x01\x12\x10\n" +
@@ -11875,7 +12132,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*f\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*a\n" +
+	"\bNoteKind\x12\x19\n" +
+	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
+	"\x14NOTE_KIND_GROUP_WAIT\x10\x02*f\n" +
 	"\vNestedCalls\x12\x1c\n" +
 	"\x18NESTED_CALLS_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aNESTED_CALLS_FROM_DRAINING\x10\x01\x12\x19\n" +
@@ -11941,8 +12202,8 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 	return file_slimfaas_proto_rawDescData
 }
 
-var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
+var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -11950,344 +12211,350 @@ var file_slimfaas_proto_goTypes = []any{
 	(SessionKind)(0),             // 3: slimfaas.v1.SessionKind
 	(TryOutcome)(0),              // 4: slimfaas.v1.TryOutcome
 	(CallState)(0),               // 5: slimfaas.v1.CallState
-	(NestedCalls)(0),             // 6: slimfaas.v1.NestedCalls
-	(KeepAwake)(0),               // 7: slimfaas.v1.KeepAwake
-	(ReplicaState)(0),            // 8: slimfaas.v1.ReplicaState
-	(Closure)(0),                 // 9: slimfaas.v1.Closure
-	(ProbeKind)(0),               // 10: slimfaas.v1.ProbeKind
-	(*NotLeader)(nil),            // 11: slimfaas.v1.NotLeader
-	(*SubmitRequest)(nil),        // 12: slimfaas.v1.SubmitRequest
-	(*SubmitResponse)(nil),       // 13: slimfaas.v1.SubmitResponse
-	(*Op)(nil),                   // 14: slimfaas.v1.Op
-	(*OrderedAccept)(nil),        // 15: slimfaas.v1.OrderedAccept
-	(*OpResult)(nil),             // 16: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 17: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 18: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 19: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 20: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 21: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 22: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 23: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 24: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 25: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 26: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 27: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 28: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 29: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 30: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 31: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 32: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 33: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 34: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 35: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 36: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 37: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 38: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 39: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 40: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 41: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 42: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 43: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 44: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 45: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 46: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 47: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 48: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 49: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 50: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 51: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 52: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 53: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 54: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 55: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 56: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 57: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 58: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 59: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 60: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 61: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 62: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 63: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 64: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 65: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 66: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 67: slimfaas.v1.FactsRequest
-	(*NameUsage)(nil),            // 68: slimfaas.v1.NameUsage
-	(*FactsResponse)(nil),        // 69: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 70: slimfaas.v1.Session
-	(*Lock)(nil),                 // 71: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 72: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 73: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 74: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 75: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 76: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 77: slimfaas.v1.ProcessStatus
-	(*CertificateStatus)(nil),    // 78: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 79: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 80: slimfaas.v1.AccessSettings
-	(*ProxyName)(nil),            // 81: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 82: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 83: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 84: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 85: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 86: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 87: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 88: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 89: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 90: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 91: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 92: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 93: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 94: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 95: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 96: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 97: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 98: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 99: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 100: slimfaas.v1.FunctionRecord
-	(*OperatorStop)(nil),         // 101: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 102: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 103: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 104: slimfaas.v1.Replica
-	(*Identity)(nil),             // 105: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 106: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 107: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 108: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 109: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 110: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 111: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 112: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 113: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 114: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 115: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 116: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 117: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 118: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 119: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 120: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 121: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 122: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 123: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 124: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 125: slimfaas.v1.Attempts
-	(*Client)(nil),               // 126: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 127: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 128: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 129: slimfaas.v1.DemandReport
-	(*UnreadStream)(nil),         // 130: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 131: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 132: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 133: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 134: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 135: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 136: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 137: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 138: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 139: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 140: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 141: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 142: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 143: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 144: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 145: slimfaas.v1.EventResult
-	nil,                          // 146: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 147: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 148: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 149: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 150: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 151: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 152: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 153: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 154: slimfaas.v1.ReadFileRequest
+	(NoteKind)(0),                // 6: slimfaas.v1.NoteKind
+	(NestedCalls)(0),             // 7: slimfaas.v1.NestedCalls
+	(KeepAwake)(0),               // 8: slimfaas.v1.KeepAwake
+	(ReplicaState)(0),            // 9: slimfaas.v1.ReplicaState
+	(Closure)(0),                 // 10: slimfaas.v1.Closure
+	(ProbeKind)(0),               // 11: slimfaas.v1.ProbeKind
+	(*NotLeader)(nil),            // 12: slimfaas.v1.NotLeader
+	(*SubmitRequest)(nil),        // 13: slimfaas.v1.SubmitRequest
+	(*SubmitResponse)(nil),       // 14: slimfaas.v1.SubmitResponse
+	(*Op)(nil),                   // 15: slimfaas.v1.Op
+	(*OrderedAccept)(nil),        // 16: slimfaas.v1.OrderedAccept
+	(*OpResult)(nil),             // 17: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 18: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 19: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 20: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 21: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 22: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 23: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 24: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 25: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 26: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 27: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 28: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 29: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 30: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 31: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 32: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 33: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 34: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 35: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 36: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 37: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 38: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 39: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 40: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 41: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 42: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 43: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 44: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 45: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 46: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 47: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 48: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 49: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 50: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 51: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 52: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 53: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 54: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 55: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 56: slimfaas.v1.GetResultResponse
+	(*ListCallsRequest)(nil),     // 57: slimfaas.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),    // 58: slimfaas.v1.ListCallsResponse
+	(*CancelCallsRequest)(nil),   // 59: slimfaas.v1.CancelCallsRequest
+	(*CancelCallsResponse)(nil),  // 60: slimfaas.v1.CancelCallsResponse
+	(*ListDeadRequest)(nil),      // 61: slimfaas.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),     // 62: slimfaas.v1.ListDeadResponse
+	(*RedriveRequest)(nil),       // 63: slimfaas.v1.RedriveRequest
+	(*RedriveResponse)(nil),      // 64: slimfaas.v1.RedriveResponse
+	(*PurgeRequest)(nil),         // 65: slimfaas.v1.PurgeRequest
+	(*PurgeResponse)(nil),        // 66: slimfaas.v1.PurgeResponse
+	(*Call)(nil),                 // 67: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 68: slimfaas.v1.FactsRequest
+	(*NameUsage)(nil),            // 69: slimfaas.v1.NameUsage
+	(*FactsResponse)(nil),        // 70: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 71: slimfaas.v1.Session
+	(*Lock)(nil),                 // 72: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 73: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 74: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 75: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 76: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 77: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 78: slimfaas.v1.ProcessStatus
+	(*StatusNote)(nil),           // 79: slimfaas.v1.StatusNote
+	(*CertificateStatus)(nil),    // 80: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 81: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 82: slimfaas.v1.AccessSettings
+	(*ProxyName)(nil),            // 83: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 84: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 85: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 86: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 87: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 88: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 89: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 90: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 91: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 92: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 93: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 94: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 95: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 96: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 97: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 98: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 99: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 100: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 101: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 102: slimfaas.v1.FunctionRecord
+	(*FailedStart)(nil),          // 103: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 104: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 105: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 106: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 107: slimfaas.v1.Replica
+	(*Identity)(nil),             // 108: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 109: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 110: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 111: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 112: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 113: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 114: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 115: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 116: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 117: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 118: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 119: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 120: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 121: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 122: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 123: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 124: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 125: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 126: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 127: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 128: slimfaas.v1.Attempts
+	(*Client)(nil),               // 129: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 130: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 131: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 132: slimfaas.v1.DemandReport
+	(*UnreadStream)(nil),         // 133: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 134: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 135: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 136: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 137: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 138: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 139: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 140: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 141: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 142: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 143: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 144: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 145: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 146: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 147: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 148: slimfaas.v1.EventResult
+	nil,                          // 149: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 150: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 151: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 152: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 153: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 154: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 155: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 156: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 157: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
-	14,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	16,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	17,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	20,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	21,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	22,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	23,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	24,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	25,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	26,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	27,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	29,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	18,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	19,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	149, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	150, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
-	15,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	150, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	17,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
+	15,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
+	17,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	18,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	21,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	22,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	23,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	24,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	25,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	26,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	27,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	28,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	30,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	19,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	20,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	152, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	153, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	16,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
+	153, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	18,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	39,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	151, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	40,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	154, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 23: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 24: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
 	3,   // 25: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	28,  // 26: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	29,  // 26: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
 	0,   // 27: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	34,  // 28: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	35,  // 29: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	44,  // 30: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	37,  // 31: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	47,  // 32: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	38,  // 33: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	39,  // 34: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	42,  // 35: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	43,  // 36: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	45,  // 37: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	46,  // 38: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	11,  // 39: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	50,  // 40: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	35,  // 41: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	36,  // 42: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	47,  // 43: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	36,  // 44: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	35,  // 28: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	36,  // 29: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	45,  // 30: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	38,  // 31: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	48,  // 32: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	39,  // 33: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	40,  // 34: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	43,  // 35: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	44,  // 36: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	46,  // 37: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	47,  // 38: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	12,  // 39: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	51,  // 40: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	36,  // 41: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	37,  // 42: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	48,  // 43: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	37,  // 44: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
 	4,   // 45: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
 	0,   // 46: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	48,  // 47: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	49,  // 48: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	51,  // 49: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	66,  // 50: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	66,  // 51: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	49,  // 47: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	50,  // 48: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	52,  // 49: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	67,  // 50: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	67,  // 51: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	5,   // 52: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	66,  // 53: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	67,  // 53: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
 	0,   // 54: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
 	5,   // 55: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
 	0,   // 56: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
 	0,   // 57: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	66,  // 58: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	67,  // 58: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
 	5,   // 59: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	70,  // 60: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	71,  // 61: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	72,  // 62: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	73,  // 63: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	146, // 64: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	71,  // 60: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	72,  // 61: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	73,  // 62: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	74,  // 63: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	149, // 64: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
 	3,   // 65: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	86,  // 66: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	77,  // 67: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	78,  // 68: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	79,  // 69: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	80,  // 70: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	83,  // 71: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	85,  // 72: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	103, // 73: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	126, // 74: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	147, // 75: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
-	81,  // 76: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	84,  // 77: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	76,  // 78: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	86,  // 79: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	97,  // 80: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	98,  // 81: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	99,  // 82: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	104, // 83: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	82,  // 84: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	7,   // 85: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	102, // 86: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	105, // 87: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	103, // 88: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	101, // 89: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	8,   // 90: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	108, // 91: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	108, // 92: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	107, // 93: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	9,   // 94: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	6,   // 95: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	105, // 96: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	106, // 97: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	10,  // 98: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	148, // 99: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	99,  // 100: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	110, // 101: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	99,  // 102: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	109, // 103: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	100, // 104: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	104, // 105: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	100, // 106: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	99,  // 107: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	119, // 108: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	117, // 109: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	118, // 110: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	118, // 111: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	128, // 112: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	127, // 113: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	127, // 114: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	121, // 115: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	120, // 116: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	123, // 117: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	77,  // 118: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	126, // 119: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	99,  // 120: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	133, // 121: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	86,  // 122: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	132, // 123: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	152, // 124: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	131, // 125: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	130, // 126: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	135, // 127: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	134, // 128: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	66,  // 129: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	139, // 130: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	77,  // 131: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	153, // 132: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	143, // 133: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	145, // 134: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	68,  // 135: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	12,  // 136: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	32,  // 137: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	30,  // 138: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	52,  // 139: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	54,  // 140: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 141: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	62,  // 142: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	64,  // 143: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	56,  // 144: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	58,  // 145: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	67,  // 146: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	74,  // 147: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	75,  // 148: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	40,  // 149: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	149, // 150: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	154, // 151: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	111, // 152: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	87,  // 153: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	89,  // 154: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	90,  // 155: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	91,  // 156: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	93,  // 157: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	95,  // 158: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	13,  // 159: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	33,  // 160: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	31,  // 161: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	53,  // 162: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	55,  // 163: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	61,  // 164: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	63,  // 165: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	65,  // 166: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	57,  // 167: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	59,  // 168: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	69,  // 169: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	129, // 170: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	76,  // 171: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	41,  // 172: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	151, // 173: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	41,  // 174: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	112, // 175: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	88,  // 176: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	92,  // 177: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	92,  // 178: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	92,  // 179: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	94,  // 180: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	96,  // 181: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	159, // [159:182] is the sub-list for method output_type
-	136, // [136:159] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	88,  // 66: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	78,  // 67: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	80,  // 68: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	81,  // 69: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	82,  // 70: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	85,  // 71: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	87,  // 72: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	106, // 73: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	129, // 74: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	150, // 75: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	79,  // 76: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
+	6,   // 77: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
+	83,  // 78: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	86,  // 79: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	77,  // 80: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	88,  // 81: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	99,  // 82: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	100, // 83: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	101, // 84: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	107, // 85: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	84,  // 86: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	8,   // 87: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	105, // 88: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	108, // 89: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	106, // 90: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	104, // 91: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	103, // 92: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	9,   // 93: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	111, // 94: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	111, // 95: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	110, // 96: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	10,  // 97: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	7,   // 98: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	108, // 99: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	109, // 100: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	11,  // 101: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	151, // 102: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	101, // 103: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	113, // 104: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	101, // 105: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	112, // 106: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	102, // 107: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	107, // 108: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	102, // 109: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	101, // 110: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	122, // 111: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	120, // 112: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	121, // 113: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	121, // 114: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	131, // 115: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	130, // 116: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	130, // 117: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	124, // 118: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	123, // 119: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	126, // 120: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	78,  // 121: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	129, // 122: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	101, // 123: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	136, // 124: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	88,  // 125: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	135, // 126: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	155, // 127: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	134, // 128: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	133, // 129: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	138, // 130: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	137, // 131: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	67,  // 132: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	142, // 133: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	78,  // 134: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	156, // 135: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	146, // 136: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	148, // 137: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	69,  // 138: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	13,  // 139: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	33,  // 140: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	31,  // 141: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	53,  // 142: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	55,  // 143: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	61,  // 144: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	63,  // 145: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	65,  // 146: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	57,  // 147: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	59,  // 148: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	68,  // 149: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	75,  // 150: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	76,  // 151: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	41,  // 152: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	152, // 153: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	157, // 154: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	114, // 155: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	89,  // 156: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	91,  // 157: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	92,  // 158: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	93,  // 159: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	95,  // 160: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	97,  // 161: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	14,  // 162: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	34,  // 163: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	32,  // 164: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	54,  // 165: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	56,  // 166: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 167: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	64,  // 168: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	66,  // 169: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	58,  // 170: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	60,  // 171: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	70,  // 172: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	132, // 173: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	77,  // 174: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	42,  // 175: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	154, // 176: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	42,  // 177: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	115, // 178: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	90,  // 179: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	94,  // 180: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	94,  // 181: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	94,  // 182: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	96,  // 183: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	98,  // 184: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	162, // [162:185] is the sub-list for method output_type
+	139, // [139:162] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12333,21 +12600,21 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[85].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[86].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[90].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[127].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[128].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[92].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[129].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[130].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
-			NumEnums:      11,
-			NumMessages:   138,
+			NumEnums:      12,
+			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

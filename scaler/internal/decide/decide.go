@@ -31,6 +31,8 @@ type Decision struct {
 	Kind     Kind
 	// Reason explains the decision to users. The text is stable while nothing important changes.
 	Reason string
+	// Code is what programs read instead of Reason.
+	Code function.ReasonCode
 	// WhatWouldChangeIt tells users what happens next, as in "sleeps after 5m without activity".
 	WhatWouldChangeIt string
 	// ReevaluateAt is when the passing of time alone may change the decision, or zero if it cannot.

@@ -79,6 +79,8 @@ type Workload struct {
 	TemplateHash      string // changes with the pod template; empty if the driver has none
 	ExternallyManaged bool   // never scaled, because something else owns its replica count
 	ManagedBy         string // describes that owner; empty if the function is redirected to a developer's debugUrl
+	// ConfigID changes with what an agent's replicas run. Unlike TemplateHash, it never wakes the function.
+	ConfigID string
 	// StopsUnreadyFirst is true if a scale-down removes unready replicas before the victims that the request names.
 	StopsUnreadyFirst bool
 	// ExternalAutoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at
@@ -202,6 +204,10 @@ type Replica struct {
 	PortReason     string
 	Phase          Phase
 	NotReadyReason string // for users; empty if there is none
+	// Cause is the code of NotReadyReason. It may be empty if no specific one applies.
+	Cause function.Cause
+	// CrashCount is how many runs in a row have failed. It is set only while the replica waits for its restart.
+	CrashCount int
 	// StartedAt is when its container last started, by the orchestrator's clock. It is zero if that is unknown.
 	StartedAt time.Time
 	// FailsToStart is true if the last attempt to start it failed, as when its image cannot be pulled.

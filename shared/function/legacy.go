@@ -1,0 +1,83 @@
+package function
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Programs of older releases send no codes, and recognize states by these texts, which therefore must not change.
+// This is the only file that looks into such a text.
+const (
+	// ReasonIdle is the reason for an awake function that is only waiting for its idle timeout.
+	ReasonIdle = "it was active within its idle time"
+	// ReasonAsleepPrefix begins the reason for a function that is asleep.
+	ReasonAsleepPrefix = "it sleeps: "
+	// ReasonAsleep is the reason for a function that is asleep because nothing needs it.
+	ReasonAsleep = ReasonAsleepPrefix + "nobody calls it"
+
+	sleepRequestedPrefix = "an operator asked for 0"
+	startTimeoutPrefix   = "start timed out"
+	openCallsInfix       = " open on "
+)
+
+// crashPattern finds the word by which older drivers report a crash, and the count if it follows.
+var crashPattern = regexp.MustCompile(`(?i)(?:^|\s)crash(?: (\d+)|LoopBackOff|(?:e[ds]|ing)?(?:$|[\s,;:.]))`)
+
+// OrLegacy returns c, or if an older program has sent no code, the condition that its text describes. instance
+// identifies the replica's process, and ends with the restart count on Kubernetes.
+func (c Condition) OrLegacy(instance string) Condition {
+	if c.Cause != "" || c.Detail == "" {
+		return c
+	}
+	c.Cause = CauseOther
+	if matches := crashPattern.FindAllStringSubmatch(c.Detail, -1); matches != nil {
+		_, suffix, _ := strings.Cut(instance, "/")
+		restarts, _ := strconv.Atoi(suffix)
+		count, _ := strconv.Atoi(matches[len(matches)-1][1]) // earlier matches are in the application's output
+		c.Cause = CauseCrashed
+		c.CrashCount = max(count, restarts+1)
+	}
+	if strings.HasPrefix(c.Detail, startTimeoutPrefix) {
+		c.Cause = CauseStartTimeout
+	}
+	return c
+}
+
+// OrLegacy returns c, or if an older program has sent no code, the code of its reason. That is empty for the reasons
+// on which no decision depends.
+func (c ReasonCode) OrLegacy(reason string) ReasonCode {
+	switch {
+	case c != "":
+		return c
+	case reason == ReasonIdle:
+		return CodeIdle
+	case strings.HasPrefix(reason, sleepRequestedPrefix):
+		return CodeSleepRequested
+	}
+	return ""
+}
+
+// IsLegacyWaitForCalls reports whether what an older scaler waits for is like "1 open on fib-0 at edge-0".
+func IsLegacyWaitForCalls(text string) bool { return strings.Contains(text, openCallsInfix) }
+
+var reasonTranslator = strings.NewReplacer(
+	ReasonIdle, "idle, waiting for its idle timeout",
+	ReasonAsleep, "no recent calls",
+	ReasonAsleepPrefix, "",
+)
+
+// DisplayReason returns the text to show for a scaler's reason for a replica count. It is meant to appear next
+// to the function's state, which it does not repeat.
+func DisplayReason(reason string) string { return reasonTranslator.Replace(reason) }
+
+// DisplayAwakeReason is DisplayReason for the operator who has just asked the function to sleep.
+func DisplayAwakeReason(reason string) string {
+	return DisplayReason(strings.TrimPrefix(reason, sleepRequestedPrefix+", but "))
+}
+
+// crashCounterPattern matches what agents add to the detail of a replica that they are about to restart.
+var crashCounterPattern = regexp.MustCompile(`(?: and is being restarted)?; crash \d+(?:, restarting in \w+)?`)
+
+// DisplayFailure returns a replica's detail without the announcement of its restart.
+func DisplayFailure(detail string) string { return crashCounterPattern.ReplaceAllString(detail, "") }
