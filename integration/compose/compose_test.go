@@ -46,6 +46,7 @@ func TestCompose(t *testing.T) {
 		{"Mistakes", testMisconfiguredContainers},
 		{"Wake", testWakeLatency},
 		{"Replaced", testOperatorRestart},
+		{"FailedRestart", testFailedRestart},
 		{"Streams", testWebSocketKeepsAwake},
 		{"Groups", testExclusiveGroup},
 		{"Jobs", testJobsExample},

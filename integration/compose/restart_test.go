@@ -5,6 +5,8 @@ package compose
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -41,5 +43,40 @@ func testOperatorRestart(t *testing.T, s *stack) {
 		if stateAfter := s.inspect(t, id).State; stateAfter.Pid == stateBefore.Pid || stateAfter.Status != "running" {
 			t.Errorf("%s was %+v and is %+v", name, stateBefore, stateAfter)
 		}
+	}
+}
+
+// testFailedRestart makes the next starts of a container fail, through the marker of its LOCK_FILE.
+func testFailedRestart(t *testing.T, s *stack) {
+	testkit.SkipIfShort(t)
+	for _, policy := range []string{"no", "unless-stopped"} {
+		name := "frail-" + policy
+		dir := t.TempDir()
+		if err := os.Chmod(dir, 0o777); err != nil {
+			t.Fatal(err)
+		}
+		s.createFunction(t, name, func(c *containerSpec) {
+			c.Env = []string{"LOCK_FILE=/state/lock"}
+			c.HostConfig.Binds = []string{dir + ":/state"}
+			c.HostConfig.RestartPolicy = map[string]string{"Name": policy}
+		})
+		waitUntilDiscovered(t, name)
+		if err := callHello(name); err != nil {
+			t.Fatal(err)
+		}
+		marker := filepath.Join(dir, "lock.contended")
+		if err := os.WriteFile(marker, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		restart := []string{"exec", "-T", "edge", "/edge", "restart", name}
+		_, err := s.tryComposeWithEnv(nil, restart...)
+		t.Log(err)
+		if state := s.fetchExplanationJSON(t, name); err == nil || !strings.Contains(state, `"State":"Failed"`) {
+			t.Errorf("the restart did not fail: %s", state)
+		}
+		if err := os.Remove(marker); err != nil {
+			t.Fatal(err)
+		}
+		s.compose(t, restart...)
 	}
 }

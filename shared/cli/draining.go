@@ -57,6 +57,7 @@ type drainProgress struct {
 	out          io.Writer
 	startedAt    time.Time
 	wantsTimeout bool // a timeout was sent, and the user has not been told that it is ignored
+	needsHint    bool // no timeout was sent, and the user has not been told about the flags
 
 	waitingFor   string
 	waitingSince time.Time
@@ -65,7 +66,7 @@ type drainProgress struct {
 }
 
 func newDrainProgress(c *cobra.Command, query string) *drainProgress {
-	return &drainProgress{out: c.ErrOrStderr(), startedAt: time.Now(), wantsTimeout: query != ""}
+	return &drainProgress{out: c.ErrOrStderr(), startedAt: time.Now(), wantsTimeout: query != "", needsHint: query == ""}
 }
 
 // print writes what is new in the function's latest explanation.
@@ -97,6 +98,10 @@ func (p *drainProgress) print(state *explanation) {
 		return
 	}
 	p.printedWait = text
+	if p.needsHint && state.DrainTimeoutSeconds == nil && state.Replicas.Draining > 0 {
+		p.needsHint = false
+		fmt.Fprintln(p.out, "to limit the wait, repeat the command with --timeout 30s, or with --force to end the calls now")
+	}
 	if p.wantsTimeout && state.DrainTimeoutSeconds == nil {
 		p.wantsTimeout = false
 		fmt.Fprintln(p.out, "warning: --timeout or --force is not in effect, because the edge or the scaler runs an "+

@@ -18,7 +18,12 @@ func TestOperatorCommandsMatchGoldenFile(t *testing.T) {
 		"DELETE /names/app": `{"Released":true,"Project":"photos"}`,
 		"POST /restart/db":  `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on db-0 at edge-0"]}`,
 		"GET /explain/db":   `{"Replicas":{"Wanted":1,"Ready":1}}`,
-		"GET /explain/off":  `{"Pause":{"Stopped":true}}`,
+		"POST /restart/bad": `{"Restarting":true,"Replicas":{"Draining":1},"Awaited":["1 open on bad-1 at edge-0"],` +
+			`"Restart":{"State":"Running","Wanted":2,"Cause":"Crashed","Detail":"bad-1: exit status 3"}}`,
+		"GET /explain/bad":   `{"Restart":{"State":"Failed","Wanted":2,"OldReady":1,"Detail":"bad-1: exit status 3"}}`,
+		"POST /restart/lost": `{"Replicas":{"Wanted":1},"Restart":{"State":"Running","Wanted":1}}`,
+		"GET /explain/lost":  `{"Replicas":{"Wanted":1}}`,
+		"GET /explain/off":   `{"Pause":{"Stopped":true}}`,
 	}
 	testkit.Simulate(t, func(t *testing.T) {
 		address := cli.StartServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +40,7 @@ func TestOperatorCommandsMatchGoldenFile(t *testing.T) {
 		for _, line := range []string{
 			"explain chat", "explain chat --json", "explain job/greet", "explain job/greet --json", "ls billing --json",
 			"scale chat 0", "sleep chat", "sleep fib", "restart db", "restart web", "pause off", "resume fib",
-			"names release app", "cluster", "cluster --json",
+			"names release app", "cluster", "cluster --json", "restart bad", "restart lost", "restart fib",
 		} {
 			status, out, errOut := runCommand(t, address, strings.Fields(line)...)
 			fmt.Fprintf(&transcript, "$ slimfaas %s\n%s%sexit status %d\n\n", line, errOut, out, status)

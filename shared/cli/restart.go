@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // restartPollInterval is how often the restart command checks whether the restart has finished.
@@ -26,7 +29,8 @@ func (cs commandSet) restartCommand() *cobra.Command {
 		Long: `Replace all replicas of a function, for example after a code change. Running calls may finish first.
 
 Replicas are replaced a quarter at a time while the others keep serving. With a single replica, new calls wait for
-its replacement. The command returns when no old replica receives calls any more.`,
+its replacement. The command returns when all new replicas are ready. It fails if one of them crashes three times in
+a row or exceeds its start timeout, and the old replicas that have not been stopped then keep serving.`,
 		Example:           "  slimfaas restart api\n  slimfaas restart api --timeout 30s",
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),
@@ -52,22 +56,83 @@ its replacement. The command returns when no old replica receives calls any more
 				fmt.Fprintln(c.OutOrStdout(), name+" is asleep; the next call starts a new replica")
 				return nil
 			}
-			for state.Restarting {
-				progress.print(&state)
-				if !notify.Sleep(ctx, restartPollInterval) {
-					return fmt.Errorf("the restart of %s continues in the background: %w", name, ctx.Err())
-				}
-				state = explanation{}
-				if err := e.explainDespiteFailover(ctx, name, &state); err != nil {
-					return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
-				}
-			}
-			progress.print(&state)
-			fmt.Fprintln(c.OutOrStdout(), name+" is restarted")
-			return nil
+			return e.followRestart(ctx, c, name, &state, progress)
 		})
 	}
 	return c
+}
+
+// followRestart shows the progress of a restart, and then its result. state is the response that began it.
+func (e *Edge) followRestart(
+	ctx context.Context, c *cobra.Command, name string, state *explanation, drain *drainProgress,
+) error {
+	expectsResult := state.Restart != nil // an older scaler reports none
+	start := restartProgress{out: c.ErrOrStderr(), countSince: time.Now()}
+	for state.Restarting || (state.Restart != nil && state.Restart.State == procstatus.RestartRunning) {
+		drain.print(state)
+		start.print(state.Restart)
+		if !notify.Sleep(ctx, restartPollInterval) {
+			return fmt.Errorf("the restart of %s continues in the background: %w", name, ctx.Err())
+		}
+		state = &explanation{}
+		if err := e.explainDespiteFailover(ctx, name, state); err != nil {
+			return fmt.Errorf("the restart of %s has started, but its status is unknown: %w", name, err)
+		}
+	}
+	drain.print(state)
+	isUnconfirmed := state.Restart == nil && state.Replicas.Ready < state.Replicas.Requested
+	switch result := state.Restart; {
+	case isUnconfirmed && expectsResult:
+		return fmt.Errorf("another scaler has taken over, and not all replicas of %s are ready; run `%s explain %[1]s`",
+			name, c.Root().Name())
+	case isUnconfirmed:
+		fmt.Fprintln(c.ErrOrStderr(), "warning: not waiting for the new replicas, because the scaler runs an older release")
+	case result == nil:
+	case result.State != procstatus.RestartSucceeded:
+		return restartError(name, result, c.Root().Name())
+	case result.Wanted == 0:
+		fmt.Fprintln(c.ErrOrStderr(), "it was scaled to zero meanwhile, so new replicas start at its next wake")
+	}
+	fmt.Fprintln(c.OutOrStdout(), name+" is restarted")
+	return nil
+}
+
+func restartError(name string, result *procstatus.Restart, programName string) error {
+	remaining := ""
+	if result.OldReady > 0 {
+		remaining = "; it is still served by " + pluralize(result.OldReady, "old replica")
+	}
+	return fmt.Errorf("the restart of %s failed: %s%s; see `%s logs %[1]s`",
+		name, printable.Escape(result.Detail), remaining, programName)
+}
+
+// restartProgress tells the user how many new replicas are ready, and why the next one is not.
+type restartProgress struct {
+	out        io.Writer
+	count      string
+	countSince time.Time
+	detail     string
+}
+
+// print writes what is new in restart, which may be nil.
+func (p *restartProgress) print(restart *procstatus.Restart) {
+	if restart == nil {
+		return
+	}
+	hasNews := p.count != "" || restart.NewReady > 0 || restart.Cause.IsFailure()
+	if !hasNews && time.Since(p.countSince) < quietAsyncWait { // a quick restart prints only its result
+		return
+	}
+	if count := fmt.Sprintf("new replicas ready: %d of %d", restart.NewReady, restart.Wanted); count != p.count {
+		p.count = count
+		p.countSince = time.Now()
+		fmt.Fprintln(p.out, count)
+	}
+	isUnusual := restart.Cause.IsFailure() || time.Since(p.countSince) >= quietWait
+	if isUnusual && restart.Detail != "" && restart.Detail != p.detail {
+		p.detail = restart.Detail
+		fmt.Fprintln(p.out, "not ready: "+printable.Escape(restart.Detail))
+	}
 }
 
 // explainDespiteFailover reads a function's explanation, and retries while the edge finds no leading scaler.

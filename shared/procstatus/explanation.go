@@ -16,6 +16,8 @@ type Explanation struct {
 	Images  []string `json:"Images,omitempty"`
 	// Restarting is true while the function's replicas are being replaced.
 	Restarting bool `json:"Restarting,omitempty"`
+	// Restart is the latest restart that this leader knows. It also covers the start of the last new replicas.
+	Restart *Restart `json:"Restart,omitempty"`
 	// Pause is set while an operator holds the function at zero replicas.
 	Pause *Pause `json:"Pause,omitempty"`
 	// IdleCheck is set if the function has SlimFaas/IdleCheck.

@@ -96,6 +96,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
 	}
 	st.explainOperatorWait(e)
+	if st.latestRestart != nil {
+		e.Restart = new(st.latestRestart.status)
+	}
 	e.Cuts = st.cuts.explain(now)
 	if !input.AsyncCalls.NextAttemptAt.IsZero() {
 		e.Inputs.NextAttemptInMs = millisPtr(max(input.AsyncCalls.NextAttemptAt.Sub(now), 0))

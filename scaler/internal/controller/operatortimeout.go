@@ -91,6 +91,11 @@ func (st *functionState) operatorStop() (stop *wire.OperatorStop) {
 		}
 	case st.decisionInput.Paused && st.operatorTimeout != nil:
 		stop = &wire.OperatorStop{SinceUnixMs: st.operatorTimeout.requestedAt.UnixMilli()}
+	case st.latestRestart.isRunning(): // no old replica is left, so the next leader only waits for the new ones
+		return &wire.OperatorStop{
+			SinceUnixMs: st.latestRestart.lastProgressAt.UnixMilli(), FinalReplicas: int32(st.latestRestart.status.Wanted),
+			ReplicasAfterBatch: -1,
+		}
 	default:
 		return nil
 	}
@@ -114,10 +119,10 @@ func (st *functionState) inheritOperatorStop(now time.Time, record *wire.Functio
 	if stop.GetFinalReplicas() == 0 {
 		return
 	}
-	st.restart = &restart{
-		finalReplicas: int(stop.GetFinalReplicas()), replicasAfterBatch: int(stop.GetReplicasAfterBatch()),
-		lastProgressAt: since,
-	}
+	st.restart = newRestart(since, int(stop.GetFinalReplicas()))
+	st.restart.replicasAfterBatch = int(stop.GetReplicasAfterBatch())
+	st.restart.lastWaitingAt = now
+	st.latestRestart = st.restart
 	for _, r := range record.GetReplicas() {
 		if r.GetAwaitsRestart() {
 			st.restart.oldReplicas = append(st.restart.oldReplicas, drain.Victim{Name: r.GetName(), Instance: r.GetInstance()})

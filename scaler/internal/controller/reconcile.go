@@ -54,7 +54,8 @@ type functionState struct {
 	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax
 	lastCappedAt        time.Time      // time of the last pass if ReplicaMax applied in it, else zero
 	idleChecks          idleChecks
-	restart             *restart // nil unless a restart is in progress
+	restart             *restart // nil unless a restart has replicas left to stop or to request
+	latestRestart       *restart // stays set while its last replicas start, and afterwards
 	decision            decide.Decision
 	decisionInput       *decide.Function
 	refusingReplicas    []string // ready replicas that refuse the edges' connections
@@ -104,6 +105,7 @@ func (t *leaderTerm) reconcile(
 			st.forcedToSleepAt = now
 		}
 		st.applyIdleCheck(evaluator)
+		t.watchRestart(now, fn, st)
 		st.applyRestart(now, fn)
 		t.logIdleHold(fn, st)
 		t.reportAgentCuts(now, fn, st)

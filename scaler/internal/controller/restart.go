@@ -9,11 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
-
-// restartProgressTimeout is how long a restart may go without progress. After that the new replicas are
-// assumed not to start, and the remaining old ones are kept.
-const restartProgressTimeout = 10 * time.Minute
 
 // restart is a rolling replacement of the replicas that a function had when an operator asked for it. A
 // quarter at a time is drained, stopped and replaced while the rest serve calls. All stop at once if there is
@@ -25,9 +23,22 @@ type restart struct {
 	oldCountAtBatchStart int // 0 before the first batch
 	allAtOnce            bool
 	lastProgressAt       time.Time // when the last drain began or ended
-	lastDrainingAt       time.Time // when a drain was last seen waiting, which does not count as a lack of progress
+	lastWaitingAt        time.Time // when a drain or a start was last in progress; both have their own limits
 	// isSuspended is true while all replicas are stopping for another reason. That stop may still be cancelled.
 	isSuspended bool
+
+	status         procstatus.Restart
+	startingSince  time.Time // zero unless new replicas are starting
+	askedToStop    map[drain.Victim]bool
+	earlierCrashes map[drain.Victim]int // the crash counts of the old replicas
+}
+
+func newRestart(now time.Time, replicas int) *restart {
+	return &restart{
+		finalReplicas: replicas, replicasAfterBatch: -1, lastProgressAt: now,
+		status:      procstatus.Restart{State: procstatus.RestartRunning, Wanted: replicas},
+		askedToStop: map[drain.Victim]bool{}, earlierCrashes: map[drain.Victim]int{},
+	}
 }
 
 // Restart begins to replace all replicas of a function. refusal says why a restart is impossible. It is empty
@@ -58,15 +69,19 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	if st.decision.Kind == decide.Unmanaged {
 		return st.decision.Reason
 	}
-	r := &restart{finalReplicas: st.currentScale(f).DesiredReplicas, replicasAfterBatch: -1, lastProgressAt: now}
+	r := newRestart(now, st.currentScale(f).DesiredReplicas)
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
 		victim := drain.Victim{Name: replica.Name, Instance: replica.IncarnationID}
 		if replica.Phase != orchestrator.TerminatingOrFailed && !slices.Contains(st.stoppingReplicas, victim) {
 			r.oldReplicas = append(r.oldReplicas, victim)
 		}
+		r.earlierCrashes[victim] = replica.CrashCount
 	}
 	if r.finalReplicas == 0 || len(r.oldReplicas) == 0 {
+		if st.restart == nil {
+			st.latestRestart = r // there is nothing to replace, but replicas may be about to start
+		}
 		return ""
 	}
 	if f.NoScaleDownReason != "" {
@@ -79,6 +94,7 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 		r.lastProgressAt = maxTime(previous.lastProgressAt, st.operatorTimeout.requestedAt)
 	}
 	st.restart = r
+	st.latestRestart = r
 	t.Log.Info("restarting", "fn", name, "replicas", r.finalReplicas)
 	return ""
 }
@@ -89,18 +105,8 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	if r == nil {
 		return
 	}
-	if st.drain != nil && len(st.drain.Stoppable) == 0 {
-		r.lastDrainingAt = now
-	}
 	requested := st.currentScale(f).DesiredReplicas
-	isStalled := now.Sub(maxTime(r.lastProgressAt, r.lastDrainingAt)) > restartProgressTimeout
-	goesToSleep := d.Replicas == 0 && (d.Kind == decide.IdleScaleDown || d.Kind == decide.ManualOverride)
-	isAsleep := requested == 0 && (goesToSleep || r.isSuspended)
-	if isAsleep || isStalled || d.Kind == decide.Unmanaged {
-		st.restart = nil
-		return
-	}
-	r.isSuspended = goesToSleep
+	r.isSuspended = st.goesToSleep()
 	if r.isSuspended {
 		return
 	}
@@ -108,17 +114,8 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	if d.Kind == decide.IdleScaleDown {
 		r.finalReplicas = d.Replicas
 	}
-	oldCount, newReadyCount := 0, 0
-	for i := range f.Replicas {
-		replica := &f.Replicas[i]
-		switch {
-		case replica.Phase == orchestrator.TerminatingOrFailed:
-		case r.isOldReplica(drain.Victim{Name: replica.Name, Instance: replica.IncarnationID}):
-			oldCount++
-		case replica.Phase == orchestrator.Ready:
-			newReadyCount++
-		}
-	}
+	replicas := st.sortRestartReplicas(now, f)
+	oldCount := replicas.old
 	if r.replicasAfterBatch >= 0 && (requested <= r.replicasAfterBatch || oldCount == 0) {
 		r.replicasAfterBatch, r.lastProgressAt = -1, now
 	}
@@ -126,7 +123,8 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	case oldCount == 0 && requested >= r.finalReplicas:
 		st.restart = nil
 		return
-	case r.replicasAfterBatch < 0 && oldCount > 0 && requested >= r.finalReplicas && newReadyCount >= requested-oldCount:
+	case replicas.awaitsStop:
+	case r.replicasAfterBatch < 0 && requested >= r.finalReplicas && replicas.newReady >= requested-oldCount:
 		// No progress means that the orchestrator stopped other replicas instead of the old ones.
 		r.allAtOnce = r.allAtOnce || r.oldCountAtBatchStart > 0 && oldCount >= r.oldCountAtBatchStart
 		r.oldCountAtBatchStart, r.lastProgressAt = oldCount, now
@@ -138,6 +136,7 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	*d = decide.Decision{
 		Replicas: r.finalReplicas, Kind: decide.ScaleUp, ReevaluateAt: d.ReevaluateAt,
 		DepsBlockingCalls: d.DepsBlockingCalls, Warnings: d.Warnings,
+		Code:              function.CodeRestarting,
 		Reason:            "an operator is restarting it",
 		WhatWouldChangeIt: "the restart ends when all old replicas have been replaced",
 	}

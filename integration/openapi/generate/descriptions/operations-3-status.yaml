@@ -106,7 +106,7 @@ sections:
   - route: POST /restart/{function}
     id: restartFunction
     summary: Restart a function
-    text: Begins to replace all replicas. `/explain/{function}` has `Restarting` until the last one is replaced.
+    text: Begins to replace all replicas. `Restart` in `/explain/{function}` has the progress and the result.
     parameters: [drainTimeout]
     responses:
       200: {text: The restart has begun., json: Explanation}

@@ -143,6 +143,7 @@ schemas:
       Command: The command line of a local process, without secrets.
       Images: The images of the function's containers.
       Restarting: True while the function's replicas are being replaced.
+      Restart: The progress or result of the latest restart that the leading scaler knows.
       Pause: Present while the function is paused.
       IdleCheck: Present if the function has an idle check.
       ScaledBy: What scales the function instead of SlimFaas, such as a HorizontalPodAutoscaler.
@@ -216,6 +217,17 @@ schemas:
     fields:
       Replicas: The number of replicas.
       ForMs: The remaining time, in milliseconds.
+  Restart:
+    go: shared/procstatus.Restart
+    text: The progress of a restart, or its state when it ended.
+    enums: {State: [Running, Succeeded, Failed]}
+    fields:
+      State: A restart succeeds when all new replicas are ready, or when the function goes to sleep.
+      Wanted: The number of replicas at the end of the restart.
+      NewReady: The number of new replicas that are ready.
+      OldReady: The number of old replicas that are still ready.
+      Cause: The code for `Detail`.
+      Detail: Why a new replica is not ready, or why the restart failed.
   Pause:
     go: shared/procstatus.Pause
     text: The progress of a pause.

@@ -15,7 +15,9 @@ export class Controls extends Component {
     const { f, explanation } = this.props;
     const { restartedAt } = this.state;
     if (restartedAt && explanation?.requestedAt >= restartedAt && !explanation.Restarting) {
-      this.setState({ restartedAt: 0, note: `Restarted ${f.Name}.` });
+      const { State, Detail } = explanation.Restart ?? {};
+      const note = State === "Failed" ? `The restart failed: ${Detail}` : `Restarted ${f.Name}.`;
+      if (State !== "Running") this.setState({ restartedAt: 0, note });
     }
   }
 
@@ -24,7 +26,8 @@ export class Controls extends Component {
     this.setState({ note: "…" });
     try {
       const result = await request(method, path, body);
-      this.setState({ note, restartedAt: result.Restarting ? performance.now() : 0 });
+      const isRestarting = result.Restarting || result.Restart?.State === "Running";
+      this.setState({ note, restartedAt: isRestarting ? performance.now() : 0 });
     } catch (error) {
       this.setState({ note: error.message });
     }

@@ -114,7 +114,8 @@ export class FunctionDetails extends Component {
     try {
       const explanation = await request("GET", `explain/${Name}`);
       this.setState({ explanation: { ...explanation, requestedAt }, explainError: "" });
-      mustPoll = explanation.Restarting || explanation.Facts.Override; // the stream does not report when these end
+      // The stream does not report when these end.
+      mustPoll = explanation.Restarting || explanation.Restart?.State === "Running" || explanation.Facts.Override;
     } catch (error) {
       this.setState({ explainError: error.message });
     }
