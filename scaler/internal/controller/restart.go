@@ -31,13 +31,14 @@ type restart struct {
 	startingSince  time.Time // zero unless new replicas are starting
 	askedToStop    map[drain.Victim]bool
 	earlierCrashes map[drain.Victim]int // the crash counts of the old replicas
+	crashedRuns    map[string][]string  // the incarnations of each new replica that were seen to crash
 }
 
 func newRestart(now time.Time, replicas int) *restart {
 	return &restart{
 		finalReplicas: replicas, replicasAfterBatch: -1, lastProgressAt: now,
 		status:      procstatus.Restart{State: procstatus.RestartRunning, Wanted: replicas},
-		askedToStop: map[drain.Victim]bool{}, earlierCrashes: map[drain.Victim]int{},
+		askedToStop: map[drain.Victim]bool{}, earlierCrashes: map[drain.Victim]int{}, crashedRuns: map[string][]string{},
 	}
 }
 

@@ -127,7 +127,8 @@ func (st *functionState) updateRestartStatus(now time.Time, f *workload.Function
 		r.lastWaitingAt = now
 	}
 	timeout := restartStartTimeout(f)
-	failed := slices.IndexFunc(replicas.unready, hasFailedToStart)
+	r.recordCrashes(replicas.unready)
+	failed := slices.IndexFunc(replicas.unready, r.hasFailedToStart)
 	switch {
 	case st.decision.Kind == decide.Unmanaged:
 		r.fail(function.CauseOther, st.decision.Reason)
@@ -165,15 +166,26 @@ func restartStartTimeout(f *workload.Function) time.Duration {
 	return cmp.Or(f.StartTimeout, timeout)
 }
 
+// recordCrashes counts the crashes of new replicas, because CrashCount stays at 1 for a container that Docker's own
+// restart policy restarts.
+func (r *restart) recordCrashes(unready []*orchestrator.Replica) {
+	for _, replica := range unready {
+		runs := r.crashedRuns[replica.Name]
+		if replica.CrashCount > 0 && len(runs) < crashLoopCount && !slices.Contains(runs, replica.IncarnationID) {
+			r.crashedRuns[replica.Name] = append(runs, replica.IncarnationID)
+		}
+	}
+}
+
 // hasFailedToStart reports whether a replica is in a crash loop, or was stopped for not becoming ready in time.
-func hasFailedToStart(r *orchestrator.Replica) bool {
-	switch r.Cause {
+func (r *restart) hasFailedToStart(replica *orchestrator.Replica) bool {
+	switch replica.Cause {
 	case function.CauseStartTimeout:
 		return true
 	case function.CausePortClosed, function.CauseUnhealthy:
-		return r.CrashCount > 0
+		return replica.CrashCount > 0
 	default:
-		return r.CrashCount >= crashLoopCount
+		return max(replica.CrashCount, len(r.crashedRuns[replica.Name])) >= crashLoopCount
 	}
 }
 

@@ -151,3 +151,21 @@ func TestReplicaThatCrashesDuringItsDrainIsStillReplacedFirst(t *testing.T) {
 		})
 	})
 }
+
+func TestRestartCountsCrashesThatTheDriverDoesNot(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		runRestart(fx, 1, func() {
+			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 1)
+			for _, id := range []string{"second", "third"} {
+				fx.expectRestart(procstatus.RestartRunning, function.CauseCrashed)
+				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) {
+					w.Replicas = slices.Clone(w.Replicas)
+					w.Replicas[0].IncarnationID = id
+				})
+				fx.sleep(time.Second)
+			}
+			fx.expectRestart(procstatus.RestartFailed, function.CauseCrashed)
+		})
+	})
+}
