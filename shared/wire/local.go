@@ -94,6 +94,8 @@ type LocalWorkload struct {
 	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
 	Command string `json:"command,omitempty"`
 	Image   string `json:"image,omitempty"`
+	// ConfigID changes when the function is replaced, so that its earlier failures no longer apply.
+	ConfigID string `json:"configID,omitempty"`
 
 	Replicas []LocalReplica `json:"replicas"`
 }
@@ -133,6 +135,9 @@ type LocalReplica struct {
 	// State is one of the states above, and Detail explains it to users.
 	State  string `json:"state"`
 	Detail string `json:"detail,omitempty"`
+	// Cause and CrashCount are the code of Detail; see function.Condition. Older agents omit them.
+	Cause      function.Cause `json:"cause,omitempty"`
+	CrashCount int            `json:"crashCount,omitempty"`
 	// Health is the check that edges use to probe a starting replica. If it is nil, only the agent can
 	// determine readiness.
 	Health *function.Health `json:"health,omitempty"`
