@@ -1,6 +1,9 @@
 package procstatus
 
-import "github.com/slimfaas/slimfaas/shared/portview"
+import (
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/portview"
+)
 
 // Explanation gives the reasons for a function's replica count. It is the JSON response of GET
 // /explain/{function}, PUT /scale/{function} and POST /restart/{function}.
@@ -48,6 +51,13 @@ type Explanation struct {
 	Warnings        []string `json:"Warnings"`
 	Epoch           uint64   `json:"Epoch"`
 	Leader          string   `json:"Leader"`
+
+	// ReasonCode is the code of Reason. Older scalers omit it, so read it with Code.
+	ReasonCode function.ReasonCode `json:"ReasonCode,omitempty"`
+	// AwaitsOpenCalls is the code of WaitingFor. Older scalers omit it, so read it with IsWaitingForCalls.
+	AwaitsOpenCalls bool `json:"AwaitsOpenCalls,omitempty"`
+	// LastFailedStart is set until a start succeeds or the function changes.
+	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`
 
 	// The edge adds the remaining fields.
 
