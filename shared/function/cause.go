@@ -31,10 +31,22 @@ func (c Cause) IsFailure() bool {
 	}
 }
 
+// CauseOfExit returns the cause of a replica whose process has exited. Shells and init programs exit with 126 or 127
+// if they cannot run a command.
+func CauseOfExit(exitCode int, isOOMKilled bool) Cause {
+	switch {
+	case isOOMKilled:
+		return CauseOOMKilled
+	case exitCode == 126 || exitCode == 127:
+		return CauseCannotRun
+	}
+	return CauseCrashed
+}
+
 // Condition says why a replica is not ready. It is zero if nothing is known.
 type Condition struct {
 	Cause Cause
-	// CrashCount is how many runs in a row have failed. It is set only while the replica waits for its restart.
+	// CrashCount is the orchestrator's count of failed runs. It is set only while the replica waits for its restart.
 	CrashCount int
 	Detail     string // for users
 }
@@ -42,12 +54,9 @@ type Condition struct {
 // IsBackingOff reports whether the replica has failed and waits for its restart, like a pod in CrashLoopBackOff.
 func (c Condition) IsBackingOff() bool { return c.CrashCount > 0 }
 
-// FailedStart is the last start of a function that failed. External callers must not see it.
+// FailedStart is the last start of a function that failed, or zero if there is none. External callers must not see it.
 type FailedStart struct {
 	Cause    Cause  `json:"Cause"`
 	Detail   string `json:"Detail"`
 	AtUnixMs int64  `json:"At"`
 }
-
-// Summary returns a short text for a table.
-func (s *FailedStart) Summary() string { return "last start failed (" + string(s.Cause) + ")" }

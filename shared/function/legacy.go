@@ -15,6 +15,8 @@ const (
 	ReasonAsleepPrefix = "it sleeps: "
 	// ReasonAsleep is the reason for a function that is asleep because nothing needs it.
 	ReasonAsleep = ReasonAsleepPrefix + "nobody calls it"
+	// ReasonPrivatePath says why a subscriber did not get an event.
+	ReasonPrivatePath = "skipped: the publisher is external, and SlimFaas/PathsStartWithVisibility makes the path private"
 
 	sleepRequestedPrefix = "an operator asked for 0"
 	startTimeoutPrefix   = "start timed out"
@@ -60,6 +62,9 @@ func (c ReasonCode) OrLegacy(reason string) ReasonCode {
 
 // IsLegacyWaitForCalls reports whether what an older scaler waits for is like "1 open on fib-0 at edge-0".
 func IsLegacyWaitForCalls(text string) bool { return strings.Contains(text, openCallsInfix) }
+
+// IsLegacySkip reports whether an older edge's error says that it withheld an event on purpose.
+func IsLegacySkip(text string) bool { return text == ReasonPrivatePath }
 
 var reasonTranslator = strings.NewReplacer(
 	ReasonIdle, "idle, waiting for its idle timeout",

@@ -8,6 +8,21 @@ func (r *Replica) Condition() function.Condition {
 	return c.OrLegacy(r.GetInstance())
 }
 
+// Condition returns why the replica is not ready, whichever release has reported it.
+func (r *LocalReplica) Condition() function.Condition {
+	return function.Condition{Cause: r.Cause, CrashCount: r.CrashCount, Detail: r.Detail}.OrLegacy("")
+}
+
+// SetCondition sets Detail together with its code. A condition without a text clears both.
+func (r *LocalReplica) SetCondition(c function.Condition) {
+	if c.Detail == "" {
+		c = function.Condition{}
+	}
+	r.Cause = c.Cause
+	r.CrashCount = c.CrashCount
+	r.Detail = c.Detail
+}
+
 // Code returns the code of the record's reason, whichever release has written it.
 func (r *FunctionRecord) Code() function.ReasonCode {
 	if r.GetIdle() {
@@ -16,10 +31,7 @@ func (r *FunctionRecord) Code() function.ReasonCode {
 	return function.ReasonCode(r.GetReasonCode()).OrLegacy(r.GetReason())
 }
 
-// View returns the failed start as the HTTP API shows it, or nil if s is nil.
-func (s *FailedStart) View() *function.FailedStart {
-	if s == nil {
-		return nil
-	}
-	return &function.FailedStart{Cause: function.Cause(s.GetCause()), Detail: s.GetDetail(), AtUnixMs: s.GetAtUnixMs()}
+// View returns the failed start as the HTTP API shows it. The result is zero if s is nil.
+func (s *FailedStart) View() function.FailedStart {
+	return function.FailedStart{Cause: function.Cause(s.GetCause()), Detail: s.GetDetail(), AtUnixMs: s.GetAtUnixMs()}
 }

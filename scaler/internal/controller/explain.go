@@ -76,6 +76,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		e.Warnings = append(e.Warnings, "its pods share their node's address (hostNetwork), "+
 			"so they are treated as external callers and cannot call private functions")
 	}
+	e.ReasonCode = d.Code
+	e.LastFailedStart = st.starts.lastFailure.View()
 	t.explainPorts(e, now, f)
 	e.IdleCheck, e.Warnings = st.explainIdleCheck(f), append(e.Warnings, t.idleCheckWarnings(f)...)
 	if f.NoScaleDownReason != "" {
@@ -94,6 +96,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 	slices.Sort(e.Inputs.LiveEdges)
 	if st.waitingFor != "" {
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
+		e.AwaitsOpenCalls = st.drain != nil && st.drain.AwaitsOpenCalls
 	}
 	st.explainOperatorWait(e)
 	if st.latestRestart != nil {
@@ -220,7 +223,7 @@ func (c *Controller) Totals() Totals {
 
 // describeNext says what would change the decision. No call wakes a function that edges cannot reach.
 func (st *functionState) describeNext(f *workload.Function) string {
-	if f.UnreachableReason != "" && st.decision.Reason == function.ReasonAsleep {
+	if f.UnreachableReason != "" && st.decision.Code == function.CodeAsleep {
 		return "wakes with a function that depends on it, a wake request or a scheduled wake-up"
 	}
 	return st.decision.WhatWouldChangeIt

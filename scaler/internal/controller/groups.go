@@ -63,11 +63,10 @@ func (t *leaderTerm) debounce() time.Duration {
 	return busDebounce
 }
 
-// failsToStart reports whether the function's replica cannot be created, cannot be started or has crashed. Every
-// driver uses the word "crash" for the last.
+// failsToStart reports whether the function's replica cannot be created, cannot be started or has crashed.
 func failsToStart(f *workload.Function) bool {
 	return f.ReplicaCreateError != "" || slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool {
-		return r.Unschedulable || r.FailsToStart || strings.Contains(strings.ToLower(r.NotReadyReason), "crash")
+		return r.Unschedulable || r.FailsToStart || r.CrashCount > 0
 	})
 }
 

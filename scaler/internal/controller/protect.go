@@ -18,10 +18,12 @@ func (st *functionState) preventScaleDown(f *workload.Function, currentReplicas 
 	if d.Replicas < currentReplicas {
 		d.Replicas, d.Kind = currentReplicas, decide.NoChange
 		d.Reason, d.WhatWouldChangeIt = f.NoScaleDownReason, "scales down once the workload's configuration allows it"
+		d.Code = function.CodeNoScaleDown
 	}
-	// Clients count down to the sleep of a function that has this reason.
-	if d.Reason == function.ReasonIdle && d.Replicas > f.Spec.ReplicasMin {
+	// Clients count down to the sleep of a function that has this code.
+	if d.Code == function.CodeIdle && d.Replicas > f.Spec.ReplicasMin {
 		d.Reason = f.NoScaleDownReason
+		d.Code = function.CodeNoScaleDown
 		d.WhatWouldChangeIt = "stays awake until the workload's configuration allows a scale-down"
 	}
 }

@@ -35,6 +35,7 @@ type functionState struct {
 	stoppingSince    time.Time
 	operatorTimeout  *operatorTimeout // of the latest restart or pause, or nil
 	cuts             cutHistory
+	starts           startTracker
 
 	scaleRequestInFlight bool
 	scaleOutcomeUnknown  bool // the last scale request may or may not have taken effect
@@ -104,6 +105,7 @@ func (t *leaderTerm) reconcile(
 		if st.decision.Kind == decide.ManualOverride && st.decision.Replicas == 0 {
 			st.forcedToSleepAt = now
 		}
+		st.trackStarts(now, fn)
 		st.applyIdleCheck(evaluator)
 		t.watchRestart(now, fn, st)
 		st.applyRestart(now, fn)

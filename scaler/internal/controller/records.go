@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -20,6 +21,8 @@ import (
 type recordInputs struct {
 	function          *workload.Function
 	reason            string
+	reasonCode        function.ReasonCode
+	failedStart       *wire.FailedStart
 	depsBlockingCalls []string
 	requestedReplicas int
 	draining          []drain.Victim
@@ -50,6 +53,7 @@ func (t *leaderTerm) publishReplicaChanges() {
 		if st == nil || st.scaleOutcomeUnknown || st.lastPublished.function == nil || st.lastPublished.function == fn {
 			continue
 		}
+		st.starts.observe(time.Now(), fn)
 		if record := t.updateRecord(fn, st); record != nil {
 			t.announceRecord(record)
 		}
@@ -73,6 +77,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	}
 	inputs := recordInputs{
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
+		reasonCode: st.decision.Code, failedStart: st.starts.lastFailure,
 		requestedReplicas: requestedReplicas, draining: draining, orders: st.drainOrders(f),
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f), portFailures: st.portFailures,
 		groupHolder: st.turn.Holder, stopNotices: st.cuts.retainNotices(draining),
@@ -82,6 +87,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
 	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason &&
+		st.lastPublished.reasonCode == inputs.reasonCode && st.lastPublished.failedStart == inputs.failedStart &&
 		st.lastPublished.requestedReplicas == requestedReplicas &&
 		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
@@ -116,6 +122,9 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		r.KeepsSessions = orders.KeepsSessions
 		r.Closure = orders.Closure
 	}
+	newRecord.ReasonCode = string(inputs.reasonCode)
+	newRecord.Idle = inputs.reasonCode == function.CodeIdle
+	newRecord.LastFailedStart = inputs.failedStart
 	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.OperatorStop = inputs.operatorStop

@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -54,6 +55,7 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 	record := publisher.BuildRecord(fn, fn.DesiredReplicas, workerFunctionReason(now, fn), nil, func(string, string) bool {
 		return false
 	})
+	record.ReasonCode = string(function.CodeScaledExternally)
 	if bytes.Equal(record.GetSpecification(), t.lastWorkerSpec) {
 		record.Specification = t.lastWorkerSpec
 	}

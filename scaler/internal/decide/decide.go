@@ -68,6 +68,7 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
 			Reason:            cmp.Or(f.SetupError, "it has invalid annotations, so SlimFaas does not scale it"),
+			Code:              function.CodeInvalid,
 			WhatWouldChangeIt: "scaling resumes when that is fixed",
 		}
 	}
@@ -75,17 +76,20 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
 			Reason:            "it is not scaled by SlimFaas (" + cmp.Or(f.ManagedBy, "debugUrl") + ")",
+			Code:              function.CodeScaledExternally,
 			WhatWouldChangeIt: "SlimFaas does not change its replica count",
 		}
 	}
-	if f.ExitedSuccessfully && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f) != causeWoken {
+	if f.ExitedSuccessfully && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f).code != function.CodeWoken {
 		return Decision{
 			Kind: Unmanaged, Reason: "it exited successfully", WhatWouldChangeIt: "starts on the next call or wake request",
+			Code: function.CodeCompleted,
 		}
 	}
 	if f.ExitedSuccessfully && !f.StartsWhenCalled {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "it exited successfully and is not restarted",
+			Code:              function.CodeCompleted,
 			WhatWouldChangeIt: "stays stopped until you start it again",
 		}
 	}
@@ -123,15 +127,20 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 	}
 	if f.ExternalAutoscaler != "" && d.Replicas != f.RequestedReplicas && d.Replicas > 0 && f.RequestedReplicas > 0 {
 		d.Reason = fmt.Sprintf("%s scales it while it is awake; SlimFaas would decide: %s", f.ExternalAutoscaler, d.Reason)
+		d.Code = function.CodeScaledExternally
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
 	if d.Replicas > f.RequestedReplicas && f.SchedulingFailure != "" {
 		d.Reason = fmt.Sprintf("it needs %d replicas, but a replica cannot be scheduled: %s", d.Replicas, f.SchedulingFailure)
+		d.Code = function.CodeUnschedulable
 		d.WhatWouldChangeIt = "scales up when there is capacity to schedule its replicas"
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
 	if d.Replicas > 0 && f.BlockingReplica != "" {
 		d.Reason += ", but its old replica " + f.BlockingReplica + " must exit first"
+		if d.Code != function.CodeSleepRequested { // that request is still in effect
+			d.Code = function.CodeOldReplica
+		}
 		d.WhatWouldChangeIt = "starts when that replica has exited"
 	}
 	return d
@@ -141,34 +150,38 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 // the dependencies that must be ready before f starts.
 func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision {
 	need := ev.needs[f.Name]
+	awake := need.awakeReason()
 	startCount, minReplicas := ReplicasOnWake(f.Spec), f.Spec.ReplicasMin
 	idleTimeout := f.Spec.IdleTimeout(ev.now)
-	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause == ""
-	mustRun := need.cause != "" ||
+	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause.code == ""
+	mustRun := need.cause.code != "" ||
 		(need.lastWokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.lastWokenByOthersAt.Add(idleTimeout)))
 
 	if pinnedReplicas, ok := f.activeOverride(ev.now); ok && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) {
 		return ev.decideOverride(f, need, pinnedReplicas, startCount)
 	}
-	if ev.staysStopped(f) && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f) == "" {
+	if ev.staysStopped(f) && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f).code == "" {
 		return Decision{
 			Replicas: f.RequestedReplicas, Reason: "it was stopped manually",
+			Code:              function.CodeStoppedByUser,
 			WhatWouldChangeIt: "starts on the next call or wake request, or when you start it",
 		}
 	}
 	if f.RequestedReplicas < max(minReplicas, 1) && (mustRun || f.RequestedReplicas < minReplicas) {
 		d := Decision{
 			Replicas: minReplicas, Kind: ScaleUp, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", minReplicas),
+			Code:              function.CodeMinimum,
 			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
 		}
 		if mustRun {
 			d.UndoesUserStop = f.StoppedByUser
 			d.Replicas = startCount
-			d.Reason = ev.awakeReason(need)
-			if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
+			d.Reason = awake.text
+			d.Code = awake.code
+			if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f).code == "" {
 				d.Replicas = max(triggerReplicas, minReplicas)
 			}
-			if need.cause == causeDeployed {
+			if need.cause.code == function.CodeDeployed {
 				d.Replicas = max(minReplicas, 1)
 			}
 			d.WhatWouldChangeIt = ev.describeSleep(need, d.Replicas, minReplicas, idleTimeout)
@@ -176,6 +189,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		if len(unreadyDeps) > 0 {
 			d.DepsBlockingStart = unreadyDeps
 			d.Reason = fmt.Sprintf("%s, but it is waiting for its dependencies: %s", d.Reason, strings.Join(unreadyDeps, ", "))
+			d.Code = function.CodeDependencies
 			d.WhatWouldChangeIt = "starts when these dependencies are ready: " + strings.Join(unreadyDeps, ", ")
 			d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		}
@@ -183,15 +197,16 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	}
 	// A single replica was started to verify a deployment. Now that calls have arrived, scale to the full
 	// start count.
-	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f) != "" {
+	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f).code != "" {
 		return Decision{
-			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need),
+			Replicas: startCount, Kind: ScaleUp, Reason: awake.text, Code: awake.code,
 			WhatWouldChangeIt: ev.describeSleep(need, startCount, minReplicas, idleTimeout),
 		}
 	}
 	if f.StayAwakeReason != "" && f.RequestedReplicas > minReplicas {
 		d := Decision{
 			Replicas: f.RequestedReplicas, Reason: f.StayAwakeReason,
+			Code:              function.CodeNoScaleDown,
 			WhatWouldChangeIt: "stays awake until that changes, and then its idle timeout begins",
 		}
 		ev.applyAutoscaling(f, &d)
@@ -204,11 +219,13 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			return Decision{
 				Replicas: f.RequestedReplicas, ReevaluateAt: startDeadline,
 				Reason:            "it is starting; the idle timeout begins when a replica is ready",
+				Code:              function.CodeStarting,
 				WhatWouldChangeIt: "scales down unless a replica is ready by " + startDeadline.UTC().Format(time.RFC3339),
 			}
 		case need.dependentWithReplicas != "":
 			return Decision{
 				Replicas: f.RequestedReplicas, Reason: need.dependentWithReplicas + ", which depends on it, is still running",
+				Code:              function.CodeNeededByOthers,
 				WhatWouldChangeIt: "scales down after " + need.dependentWithReplicas + " has stopped",
 			}
 		}
@@ -219,6 +236,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	case isIdle && f.RequestedReplicas > minReplicas && attemptDueSoon:
 		return Decision{
 			Replicas: f.RequestedReplicas, Reason: "a delayed async call or a retry is due soon",
+			Code:              function.CodeCalls,
 			WhatWouldChangeIt: "scales down after that call has finished",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
@@ -226,26 +244,29 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		return Decision{
 			Replicas: minReplicas, Kind: IdleScaleDown, WhatWouldChangeIt: "wakes on the next call or wake request",
 			Reason:       fmt.Sprintf("no activity for %s (its idle timeout)", typed.FormatDuration(idleTimeout)),
+			Code:         function.CodeIdleTimeout,
 			ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
 	case f.RequestedReplicas == 0:
 		return Decision{
 			Replicas: 0, Reason: function.ReasonAsleep,
+			Code:              function.CodeAsleep,
 			WhatWouldChangeIt: "wakes on the next call, wake request or scheduled wake-up",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	case isIdle:
 		return Decision{
 			Replicas: f.RequestedReplicas, Reason: fmt.Sprintf("idle, kept at %d by SlimFaas/ReplicasMin", minReplicas),
+			Code:              function.CodeMinimum,
 			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	default:
 		d := Decision{
-			Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need),
+			Replicas: f.RequestedReplicas, Reason: awake.text, Code: awake.code,
 			WhatWouldChangeIt: ev.describeSleep(need, f.RequestedReplicas, minReplicas, idleTimeout),
 		}
-		if need.cause == "" || !f.LastWakeRequestAt.IsZero() {
+		if need.cause.code == "" || !f.LastWakeRequestAt.IsZero() {
 			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeRequestAt.Add(WakeTTL))
 		}
 		if f.AsyncCalls.NextAttemptAt.After(ev.now) {
@@ -273,6 +294,7 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
 	if autoscaled.Replicas != f.RequestedReplicas && !f.Spec.Scale.Suggest {
 		d.Replicas, d.Kind, d.Reason = autoscaled.Replicas, Autoscale, autoscaled.Reason
+		d.Code = function.CodeAutoscaled
 		d.WhatWouldChangeIt = "scales again when the load changes"
 	}
 }
@@ -283,45 +305,51 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 	d := Decision{
 		Replicas: pinnedReplicas, Kind: ManualOverride, ReevaluateAt: f.ReplicaOverride.ExpiresAt,
 		Reason:            fmt.Sprintf("an operator asked for %d", f.ReplicaOverride.Replicas),
+		Code:              function.CodeOverride,
 		WhatWouldChangeIt: "automatic scaling resumes at " + f.ReplicaOverride.ExpiresAt.UTC().Format(time.RFC3339),
+	}
+	if f.ReplicaOverride.Replicas == 0 {
+		d.Code = function.CodeSleepRequested
 	}
 	if pinnedReplicas != f.ReplicaOverride.Replicas {
 		d.Reason += fmt.Sprintf(", but its configuration allows %d", pinnedReplicas)
 	}
-	if pinnedReplicas == 0 && need.cause != "" {
+	if pinnedReplicas == 0 && need.cause.code != "" {
 		d.Replicas = max(f.RequestedReplicas, startCount)
-		d.Reason += ", but " + need.cause
+		d.Reason += ", but " + need.cause.text
 	}
 	return d
 }
 
 // awakeReason explains why a function is awake.
-func (ev *Evaluator) awakeReason(need wakeNeed) string {
+func (n *wakeNeed) awakeReason() reason {
 	switch {
-	case need.cause != "":
-		return need.cause
-	case need.sourceFunction != "":
-		return "recent activity of " + need.sourceFunction
+	case n.cause.code != "":
+		return n.cause
+	case n.sourceFunction != "":
+		return reason{function.CodeNeededByOthers, "recent activity of " + n.sourceFunction}
 	default:
-		return function.ReasonIdle
+		return reason{function.CodeIdle, function.ReasonIdle}
 	}
 }
 
 // explainRateLimit rewords d if it calls a function idle or unused that is between two attempts of a backlog.
 func (ev *Evaluator) explainRateLimit(f *Function, d *Decision) {
-	const reason = "async calls are waiting for the rate limit"
+	cause := reason{function.CodeRateLimited, "async calls are waiting for the rate limit"}
 	if f.AsyncCalls.RateLimited == 0 || f.AsyncCalls.NextAttemptAt.IsZero() {
 		return
 	}
 	idleTimeout := f.Spec.IdleTimeout(ev.now)
 	staysAwake := f.AsyncCalls.NextAttemptAt.Before(ev.needs[f.Name].lastActivityAt.Add(idleTimeout))
 	switch {
-	case d.Reason == function.ReasonAsleep:
-		d.Reason = function.ReasonAsleepPrefix + reason
+	case d.Code == function.CodeAsleep:
+		d.Reason = function.ReasonAsleepPrefix + cause.text
+		d.Code = cause.code
 		d.WhatWouldChangeIt = "wakes for the next attempt, or on a sync call, wake request or scheduled wake-up"
-	case d.Reason == function.ReasonIdle && staysAwake:
-		d.Reason = reason
-		d.WhatWouldChangeIt = ev.describeSleep(wakeNeed{cause: reason}, d.Replicas, f.Spec.ReplicasMin, idleTimeout)
+	case d.Code == function.CodeIdle && staysAwake:
+		d.Reason = cause.text
+		d.Code = cause.code
+		d.WhatWouldChangeIt = ev.describeSleep(wakeNeed{cause: cause}, d.Replicas, f.Spec.ReplicasMin, idleTimeout)
 	}
 }
 
@@ -334,16 +362,16 @@ func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idl
 	if minReplicas > 0 {
 		outcome = fmt.Sprintf("scales down to %d", minReplicas)
 	}
-	switch need.cause {
+	switch need.cause.code {
 	case "":
 		return fmt.Sprintf("%s at %s unless it is called",
 			outcome, need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339))
-	case causeKeepAwake:
+	case function.CodeKeepAwake:
 		return "stays awake until `slimfaas wake-all --undo`"
-	case causeOpenConnection:
+	case function.CodeOpenConnection:
 		return fmt.Sprintf("%s %s after the last connection closes; close the client, "+
 			"or set %s to close idle connections", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
-	case causeOpenStream:
+	case function.CodeOpenStream:
 		return fmt.Sprintf("%s %s after the last stream or WebSocket closes; close the client, "+
 			"or set %s to close idle streams", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
 	default:

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // Evaluator decides the replica counts of all functions at one moment. It holds their state, with the effects
@@ -20,7 +22,7 @@ type Evaluator struct {
 
 // wakeNeed is what keeps a function awake: its own work and that of the functions that depend on it.
 type wakeNeed struct {
-	cause                     string    // why it must run now, as stable text for users; empty if it need not
+	cause                     reason    // why it must run now; zero if it need not
 	lastActivityAt            time.Time // latest activity that restarts its idle timeout
 	sourceFunction            string    // where cause or lastActivityAt comes from; empty if from itself
 	dependentWithReplicas     string    // a dependent that still has replicas and must stop first
@@ -64,7 +66,7 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 			f.ReadySince),
 		lastPropagatingActivityAt: latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt),
 	}
-	if n.cause != "" {
+	if n.cause.code != "" {
 		n.lastActivityAt, n.lastPropagatingActivityAt = ev.now, ev.now
 		return n
 	}
@@ -76,38 +78,39 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 		n.lastActivityAt, n.lastPropagatingActivityAt = latestTime(n.lastActivityAt,
 			scheduledWakeAt), latestTime(n.lastPropagatingActivityAt, scheduledWakeAt)
 		if ev.now.Before(scheduledWakeAt.Add(f.Spec.IdleTimeout(ev.now))) {
-			n.cause = "its schedule woke it"
+			n.cause = reason{function.CodeSchedule, "its schedule woke it"}
 		}
 	}
 	return n
 }
 
-const (
-	causeWoken          = "it was woken"
-	causeDeployed       = "its pod template changed (SlimFaas/WakeOnDeploy)"
-	causeOpenStream     = "an open stream or WebSocket keeps it awake"
-	causeOpenConnection = "an open TCP connection keeps it awake"
-)
+// reason is a code, on which decisions depend, with its text for users. The zero value means that there is none.
+type reason struct {
+	code function.ReasonCode
+	text string
+}
 
-// wakeCause returns why f itself must run now, or "".
-func (ev *Evaluator) wakeCause(f *Function) string {
-	if cause := ev.workCause(f); cause != "" {
+var causeWoken = reason{function.CodeWoken, "it was woken"}
+
+// wakeCause returns why f itself must run now, if it must.
+func (ev *Evaluator) wakeCause(f *Function) reason {
+	if cause := ev.workCause(f); cause.code != "" {
 		return cause
 	}
 	_, isPinned := f.activeOverride(ev.now)
 	if isForced := isPinned && f.ReplicaOverride.Force; f.BusyReason != "" && f.RequestedReplicas > 0 && !isForced {
-		return f.BusyReason
+		return reason{function.CodeBusy, f.BusyReason}
 	}
 	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {
-		return "its trigger " + trigger + " requests replicas"
+		return reason{function.CodeTrigger, "its trigger " + trigger + " requests replicas"}
 	}
 	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
-		return causeDeployed
+		return reason{function.CodeDeployed, "its pod template changed (SlimFaas/WakeOnDeploy)"}
 	}
 	if ev.hasUnfinishedWake(f, latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt)) {
 		return causeWoken
 	}
-	return ""
+	return reason{}
 }
 
 // hasUnfinishedWake reports whether f was woken and has not started yet only because of its dependencies. The call or
@@ -131,36 +134,36 @@ func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
 	return ev.now.Before(deadline)
 }
 
-// workCause describes the work or wake request that f must run for, or returns "".
-func (ev *Evaluator) workCause(f *Function) string {
+// workCause describes the work or wake request that f must run for, if there is any.
+func (ev *Evaluator) workCause(f *Function) reason {
 	switch {
 	case f.OpenCalls.WaitingForReplica > 0:
-		return "calls are waiting for a replica"
+		return reason{function.CodeCalls, "calls are waiting for a replica"}
 	case f.OpenCalls.InFlight > 0 && f.OpenCalls.Connections >= f.OpenCalls.InFlight:
-		return causeOpenConnection
+		return reason{function.CodeOpenConnection, "an open TCP connection keeps it awake"}
 	case f.OpenCalls.Streams > 0 && f.OpenCalls.Streams >= f.OpenCalls.InFlight:
-		return causeOpenStream
+		return reason{function.CodeOpenStream, "an open stream or WebSocket keeps it awake"}
 	case f.OpenCalls.InFlight > 0:
-		return "calls are in progress"
+		return reason{function.CodeCalls, "calls are in progress"}
 	case f.OpenCalls.AsyncAndEventCalls > 0:
-		return "async calls or events are being delivered"
+		return reason{function.CodeCalls, "async calls or events are being delivered"}
 	case f.AsyncCalls.Running > 0:
-		return "async calls are running"
+		return reason{function.CodeCalls, "async calls are running"}
 	case f.AsyncCalls.Queued > 0:
-		return "async calls are queued"
+		return reason{function.CodeCalls, "async calls are queued"}
 	case f.AsyncCalls.AwaitingCallback > 0:
-		return "async calls are waiting for their callback"
+		return reason{function.CodeCalls, "async calls are waiting for their callback"}
 	case f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() && !ev.now.Before(f.AsyncCalls.NextAttemptAt):
 		if f.Spec.Configuration.DefaultAsync.RateLimit != "" {
-			return "async calls are queued"
+			return reason{function.CodeCalls, "async calls are queued"}
 		}
-		return "a delayed async call or a retry is due"
+		return reason{function.CodeCalls, "a delayed async call or a retry is due"}
 	case !f.LastWakeRequestAt.IsZero() && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL)):
-		return "a wake was requested"
+		return reason{function.CodeWakeRequested, "a wake was requested"}
 	case f.KeepAwakeStage != KeepAwakeOff:
-		return causeKeepAwake
+		return reason{function.CodeKeepAwake, "an operator keeps every function awake (slimfaas wake-all)"}
 	}
-	return ""
+	return reason{}
 }
 
 // propagateNeeds merges every function's need into those of its transitive dependencies.
@@ -176,8 +179,9 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 			continue
 		}
 		dependentNeed := directNeeds[f.Name]
-		if dependentNeed.cause == "" && f.RequestedReplicas > 0 { // an awake function may use its dependencies at any moment
-			dependentNeed.cause = "it is awake"
+		// An awake function may use its dependencies at any moment.
+		if dependentNeed.cause.code == "" && f.RequestedReplicas > 0 {
+			dependentNeed.cause = reason{function.CodeIdle, "it is awake"}
 		}
 		dependencies := ev.transitiveDependencies(f)
 		if slices.Contains(dependencies, f.Name) {
@@ -193,7 +197,7 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 			// each other awake forever.
 			case slices.Contains(ev.cycles[f.Name], name):
 				dependencyNeed.merge(f.Name, directNeeds[f.Name], f.Name+", which depends on it, is active")
-			case directNeeds[f.Name].cause == "":
+			case directNeeds[f.Name].cause.code == "":
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
 			default:
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is active")
@@ -243,15 +247,15 @@ func (ev *Evaluator) cycleMembers(name string, dependencies []string) []string {
 // merge adds other, the need of the function otherName, to n. If n has no cause yet, it adopts the cause of
 // other, worded as causeText unless that is empty.
 func (n *wakeNeed) merge(otherName string, other wakeNeed, causeText string) {
-	if n.cause == "" && other.cause != "" {
+	if n.cause.code == "" && other.cause.code != "" {
 		n.cause, n.sourceFunction = other.cause, otherName
 		if causeText != "" {
-			n.cause = causeText
+			n.cause = reason{function.CodeNeededByOthers, causeText}
 		}
 	}
 	if other.lastActivityAt.After(n.lastActivityAt) {
 		n.lastActivityAt = other.lastActivityAt
-		if n.cause == "" {
+		if n.cause.code == "" {
 			n.sourceFunction = otherName
 		}
 	}

@@ -84,6 +84,7 @@ func (ev *Evaluator) ApplyIdleCheck(f *Function, d Decision) Decision {
 	}
 	if peer := ev.uncheckedCyclePeer(f); peer != "" && d.Kind == IdleScaleDown && !d.HeldByIdleCheck {
 		d.Replicas, d.Reason = f.RequestedReplicas, peer+", which depends on it, has not passed its idle check"
+		d.Code = function.CodeIdleCheck
 		d.WhatWouldChangeIt = "scales down together with " + peer
 		d.Kind = NoChange
 	}
@@ -118,6 +119,7 @@ func (ev *Evaluator) replicasToKeep(f *Function, drainsBusyReplicas bool) (keep 
 
 // describeIdleHold explains in d why a replica in the given state is kept.
 func describeIdleHold(d *Decision, check *function.IdleCheck, state ReplicaIdleState) {
+	d.Code = function.CodeIdleCheck
 	d.WhatWouldChangeIt = "scales down when its idle check passes"
 	switch state.Outcome {
 	case IdleBusy:

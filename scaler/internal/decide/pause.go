@@ -1,6 +1,10 @@
 package decide
 
-import "time"
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
 
 // KeepAwakeStage is the stage of an operator's request to keep every function awake (slimfaas wake-all).
 type KeepAwakeStage int
@@ -12,14 +16,12 @@ const (
 	WakeIgnoringDependencies                       // the wait for dependencies has timed out
 )
 
-const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-all)"
-
 // decidePaused holds a paused function at zero replicas. The controller waits for open sync calls when it
 // drains the replicas. It cannot see async calls that await their callback, because they have no open
 // connection, so the decision keeps the replicas until the started async calls have finished.
 func decidePaused(now time.Time, f *Function) Decision {
 	d := Decision{
-		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it",
+		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it", Code: function.CodePaused,
 		WhatWouldChangeIt: "stays at 0 replicas until you run: slimfaas resume " + f.Name,
 	}
 	mayWait := f.PauseDeadline.IsZero() || now.Before(f.PauseDeadline)

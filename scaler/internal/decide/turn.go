@@ -87,36 +87,43 @@ func (t Turn) Apply(f *Function, d *Decision) {
 	switch {
 	case t.MayStart && (f.ExitedSuccessfully || t.repeatsStart):
 		d.Replicas, d.Kind, d.Reason = 1, ScaleUp, "it is its turn in "+group
+		d.Code = function.CodeExclusiveGroup
 	case t.handover.awaitedJob != "":
 		if d.Replicas > 0 {
 			d.Replicas = min(f.RequestedReplicas, 1)
 			d.Kind = NoChange
 			d.Reason = "a run of job/" + t.handover.awaitedJob + " depends on it"
+			d.Code = function.CodeExclusiveGroup
 			d.WhatWouldChangeIt = "hands over " + group + " to " + t.yieldsTo + " when the runs in progress have ended"
 		}
 	case t.handover.awaited != "" && t.handover.awaited != f.Name:
 		if d.Replicas > 0 {
 			d.Replicas, d.Kind = min(f.RequestedReplicas, 1), NoChange
 			d.Reason = t.handover.awaited + ", which depends on it, may still be working"
+			d.Code = function.CodeExclusiveGroup
 			d.WhatWouldChangeIt = "hands over " + group + " to " + t.yieldsTo + " when " + t.handover.awaited + " is idle"
 		}
 	case t.yieldsTo != "":
 		d.Replicas, d.Kind, d.Reason = 0, IdleScaleDown, "it is handing over "+group+" to "+t.yieldsTo
+		d.Code = function.CodeExclusiveGroup
 		d.WhatWouldChangeIt, d.DrainsBusyReplicas = "starts again on its next turn", t.handover.drainsWhileBusy
 	case f.RequestedReplicas == 0 && d.Replicas > 0 && !t.MayStart:
 		d.Replicas, d.Kind = 0, NoChange
 		d.Reason, d.WhatWouldChangeIt = "it is waiting for "+group+" to become free", "starts when its turn comes"
+		d.Code = function.CodeExclusiveGroup
 		if t.Holder != "" {
 			d.Reason = "it is waiting for its turn; " + t.Holder + " holds " + group
 			d.WhatWouldChangeIt = "starts when its turn comes, after " + t.Holder + " has stopped"
 		}
-	case d.Reason == function.ReasonAsleep && t.Holder != "":
+	case d.Code == function.CodeAsleep && t.Holder != "":
 		d.Reason += "; " + t.Holder + " holds " + group
+		d.Code = function.CodeExclusiveGroup
 	case d.Replicas > 1:
 		d.Replicas = 1
 		d.Warnings = append(d.Warnings, "it is limited to one replica, because it is in "+group)
 		if f.RequestedReplicas > 1 {
 			d.Kind, d.Reason = ManualOverride, "only one replica may run in "+group
+			d.Code = function.CodeExclusiveGroup
 		}
 	}
 	if t.holderCannotStop {

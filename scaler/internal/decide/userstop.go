@@ -4,8 +4,8 @@ import "github.com/slimfaas/slimfaas/shared/function"
 
 // isCalled reports whether f itself has a call or a wake request.
 func (ev *Evaluator) isCalled(f *Function) bool {
-	cause := ev.workCause(f)
-	return cause != "" && cause != causeKeepAwake
+	code := ev.workCause(f).code
+	return code != "" && code != function.CodeKeepAwake
 }
 
 // liftUserStops finds the functions that may start although their user has stopped them: those that a call or wake is

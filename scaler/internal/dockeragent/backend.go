@@ -122,6 +122,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 	}
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace, state.Image = primary.namespace, primary.image
+		state.ConfigID = primary.state.ID
 		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
 	}
 	if w.planner.HasFrozenReplica() {
@@ -151,10 +152,10 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	published := wire.LocalReplica{
 		Name:     r.Name,
 		Instance: r.Name,
-		State:    wire.LocalBackoff, // not running; replaced below if it is
-		Detail:   r.Detail,
+		State:    wire.LocalBackoff,           // not running; replaced below if it is
 		Unplaced: r.Phase == plan.Uncreatable, // the replica cannot be created
 	}
+	published.SetCondition(r.Condition)
 	info := w.containers[r.ID]
 	if info == nil {
 		return published
@@ -176,11 +177,13 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		case readiness.isReady:
 			published.State = wire.LocalReady
 		case readiness.wasReady:
-			published.State, published.Detail = wire.LocalNotReady, info.healthDetail()
+			published.State = wire.LocalNotReady
+			published.SetCondition(unhealthyCondition(info.healthDetail()))
 		default:
-			published.State, published.Detail = wire.LocalStarting, readiness.notReadyReason
-			if readiness.notReadyReason == "" && info.health != noHealthCheck && info.probe == nil {
-				published.Detail = info.healthDetail()
+			published.State = wire.LocalStarting
+			published.SetCondition(readiness.condition)
+			if readiness.condition.Cause == "" && info.health != noHealthCheck && info.probe == nil {
+				published.SetCondition(unhealthyCondition(info.healthDetail()))
 			}
 		}
 	case plan.Stopping:

@@ -101,6 +101,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		Status:    toPlanStatus(c.State),
 		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
+		OOMKilled:        c.State.OOMKilled,
 		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
 		NeedsGracePeriod: needsGracePeriod(c), AutoRemove: c.HostConfig.AutoRemove,
 	}

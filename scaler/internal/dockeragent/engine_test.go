@@ -143,3 +143,23 @@ func TestConformance(t *testing.T) {
 		}
 	})
 }
+
+func TestConformanceOfCauses(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createFunction("exits", nil, func(c *container.Config, _ *container.HostConfig) {
+		c.Cmd = []string{"fail", "broken"}
+	})
+	env.createFunction("missing-command", nil, func(c *container.Config, _ *container.HostConfig) {
+		c.Entrypoint = []string{"/missing"}
+	})
+	env.createFunction("out-of-memory", nil, func(c *container.Config, host *container.HostConfig) {
+		c.Env = []string{"HOLD_MB=200"}
+		host.Memory = 32 << 20
+		host.MemorySwap = host.Memory
+	})
+	env.createFunction("wrong-port", map[string]string{"SlimFaas/Port": "9"}, nil)
+	env.createFunction("unhealthy", map[string]string{"SlimFaas/Health": `{"path": "/crash-reports/health"}`}, nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	orchestratortest.RunCauseSuite(t, scaler, "missing-image") // a container keeps its image
+}

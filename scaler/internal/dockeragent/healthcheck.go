@@ -91,7 +91,7 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 				"container", info.state.Name, "err", err)
 			return
 		case errors.Is(err, errCheckFailed) && time.Since(startedAt) > notReadyReportDelay:
-			d.reportNotReady(ctx, w, r, info, "its health check fails: "+cmp.Or(lastLine, err.Error()))
+			d.reportNotReady(ctx, w, r, info, unhealthyCondition("its health check fails: "+cmp.Or(lastLine, err.Error())))
 		}
 		if !notify.Sleep(ctx, nextCheckDelay(time.Since(startedAt), info.healthInterval)) {
 			return

@@ -29,11 +29,11 @@ const (
 
 // readiness is the readiness state of a container since its last start.
 type readiness struct {
-	instanceID     string // identifies that start; see containerInfo.instanceID
-	isReady        bool
-	wasReady       bool               // it has been ready at some time since that start
-	cancelProbing  context.CancelFunc // stops the probe or check loop; nil if none is running
-	notReadyReason string             // why the last probe failed; set after notReadyReportDelay
+	instanceID    string // identifies that start; see containerInfo.instanceID
+	isReady       bool
+	wasReady      bool               // it has been ready at some time since that start
+	cancelProbing context.CancelFunc // stops the probe or check loop; nil if none is running
+	condition     function.Condition // why the last probe failed; set after notReadyReportDelay
 
 	otherOpenPorts []int // see scanOtherPorts
 	isPortOverdue  bool  // its only check is a guessed port, and guessedPortTimeout has passed
@@ -111,7 +111,7 @@ func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness,
 		err := info.newProber().Probe(probeCtx, info.address, info.port, check)
 		cancel()
 		if err != nil && time.Since(startedAt) > notReadyReportDelay {
-			d.reportNotReady(ctx, w, r, info, info.explainProbeError(err))
+			d.reportNotReady(ctx, w, r, info, function.Condition{Cause: probe.CauseOf(err), Detail: info.explainProbeError(err)})
 			d.scanOtherPorts(ctx, w, r, info)
 		}
 		switch {
@@ -134,7 +134,9 @@ func (d *Driver) markReady(ctx context.Context, w *workload, r *readiness, info 
 	if ctx.Err() != nil || w.readiness[info.state.ID] != r {
 		return
 	}
-	r.isReady, r.wasReady, r.notReadyReason = true, true, ""
+	r.isReady = true
+	r.wasReady = true
+	r.condition = function.Condition{}
 	r.cancelProbing()
 	r.cancelProbing = nil
 	if latestInfo := w.containers[info.state.ID]; latestInfo != nil {
@@ -146,18 +148,24 @@ func (d *Driver) markReady(ctx context.Context, w *workload, r *readiness, info 
 }
 
 // reportNotReady publishes why a container is not ready yet, and logs the first reason.
-func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, info *containerInfo, reason string) {
+func (d *Driver) reportNotReady(
+	ctx context.Context, w *workload, r *readiness, info *containerInfo, condition function.Condition,
+) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ctx.Err() != nil || w.readiness[info.state.ID] != r || r.notReadyReason == reason {
+	if ctx.Err() != nil || w.readiness[info.state.ID] != r || r.condition == condition {
 		return
 	}
-	if r.notReadyReason == "" {
+	if r.condition.Cause == "" {
 		d.opts.Log.Warn("function is not ready yet", "fn", w.functionName, "container", info.state.Name,
-			"reason", reason)
+			"reason", condition.Detail)
 	}
-	r.notReadyReason = reason
+	r.condition = condition
 	d.publishWorkload(w)
+}
+
+func unhealthyCondition(detail string) function.Condition {
+	return function.Condition{Cause: function.CauseUnhealthy, Detail: detail}
 }
 
 // explainProbeError describes a failed probe to the user, with a fix for the common causes.

@@ -62,6 +62,8 @@ type Drain struct {
 	RemainingReplicas int
 	isServing         bool      // see updateServing
 	lastHoldAt        time.Time // when isServing ended, or zero
+	// AwaitsOpenCalls is true if the first busy victim has calls or connections open at an edge.
+	AwaitsOpenCalls bool
 	// Cuts lists the work that this step has decided to end.
 	Cuts []Cut
 	// NextStepAt is when the passing of time alone may change the result of Step, or zero.
@@ -160,7 +162,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if !next.isPublished() && next.anyVictim(func(v *victimState) bool { return v.Routable }) {
 		for _, v := range next.states {
 			v.idleSince = time.Time{}
-			_ = next.blockingWork(v, in) // asks for a step at the limit, in case no edge reports
+			_, _ = next.blockingWork(v, in) // asks for a step at the limit, in case no edge reports
 		}
 		return next, Publish, "the function table to be published"
 	}
@@ -249,7 +251,8 @@ func (d *Drain) findStoppable(in Input) (waitingFor string, edgeListIsFresh bool
 	}
 	for _, victim := range sorted {
 		v := d.states[victim]
-		if blocker := d.blockingWork(v, in); v.Routable && blocker != "" {
+		if blocker, isOpenCalls := d.blockingWork(v, in); v.Routable && blocker != "" {
+			d.AwaitsOpenCalls = d.AwaitsOpenCalls || (isOpenCalls && waitingFor == "")
 			v.idleSince = time.Time{}
 			waitingFor = cmp.Or(waitingFor, blocker)
 			continue

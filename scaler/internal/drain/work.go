@@ -77,14 +77,14 @@ func (d *Drain) hasPassed(deadline, now time.Time) bool {
 }
 
 // blockingWork describes the first thing that keeps a victim from stopping and is within its limit: callbacks, an
-// edge that has not acknowledged the drain, or the calls at an edge. It returns "" if there is none.
-func (d *Drain) blockingWork(v *victimState, in Input) string {
+// edge that has not acknowledged the drain, or the calls at an edge. The text is empty if there is none.
+func (d *Drain) blockingWork(v *victimState, in Input) (text string, isOpenCalls bool) {
 	// Even a forced stop needs the edges' reports, in order to close connections first and to say what it cuts.
 	awaitsEdges := !d.isOverdueIfServed(v, in.Limits.Connections, in) ||
 		!d.hasPassed(v.withdrawnAt.Add(closeTimeout), in.Now) ||
 		(!in.LimitsStartAt.IsZero() && !d.hasPassed(v.chosenAt.Add(closeTimeout), in.Now))
 	if !d.isOverdue(v, in.Limits.Requests, in) && v.AwaitsCallbacks {
-		return "the callbacks of async calls" + in.Limits.Requests.describeWait()
+		return "the callbacks of async calls" + in.Limits.Requests.describeWait(), false
 	}
 	for _, edge := range in.LiveEdges {
 		report := in.EdgeReport(edge, v.Victim)
@@ -94,17 +94,17 @@ func (d *Drain) blockingWork(v *victimState, in Input) string {
 		}
 		switch {
 		case awaitsEdges && !d.isAcknowledged(report):
-			return fmt.Sprintf("%s to stop routing to %s", edge, v.Name)
+			return fmt.Sprintf("%s to stop routing to %s", edge, v.Name), false
 		case d.hasAwaitedRequests(v, report, in) || d.hasAwaitedAdmitted(v, report, in):
-			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Requests.describeWait()
+			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Requests.describeWait(), true
 		case d.hasAwaitedConnections(v, report, in):
-			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Connections.describeWait()
+			return describeOpenCalls(report, v.Victim, edge) + in.Limits.Connections.describeWait(), true
 		}
 	}
 	if v.KeepsSessions || v.takesNested() { // a report has changed during this step
-		return "the last requests on " + v.Name
+		return "the last requests on " + v.Name, false
 	}
-	return ""
+	return "", false
 }
 
 // describeOpenCalls begins with "N open on", by which the command line of earlier releases recognizes the text.

@@ -206,7 +206,7 @@ type Replica struct {
 	NotReadyReason string // for users; empty if there is none
 	// Cause is the code of NotReadyReason. It may be empty if no specific one applies.
 	Cause function.Cause
-	// CrashCount is how many runs in a row have failed. It is set only while the replica waits for its restart.
+	// CrashCount is the orchestrator's count of failed runs. It is set only while the replica waits for its restart.
 	CrashCount int
 	// StartedAt is when its container last started, by the orchestrator's clock. It is zero if that is unknown.
 	StartedAt time.Time

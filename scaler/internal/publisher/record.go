@@ -3,6 +3,8 @@
 package publisher
 
 import (
+	"cmp"
+
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
@@ -24,7 +26,6 @@ func BuildRecord(
 		// calls.
 		Name: f.Name, Specification: function.Encode(f.Spec.ForEdges()), Wanted: int32(min(requestedReplicas, 1<<20)),
 		Problems: f.ConfigErrors, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
-		Idle:                  reason == function.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,
@@ -82,6 +83,10 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		WasReady:      r.WasReady,
 		SharedAddress: r.HasSharedAddress,
 		Identity:      BuildIdentity(r.Identity),
+	}
+	if r.NotReadyReason != "" { // without a code, readers would take it for the text of an older scaler
+		replica.Cause = string(cmp.Or(r.Cause, function.CauseOther))
+		replica.CrashCount = uint32(r.CrashCount)
 	}
 	if w := r.Worker; w != nil {
 		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}

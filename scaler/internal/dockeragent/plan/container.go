@@ -39,6 +39,7 @@ type Container struct {
 	// StartedAt and ExitedAt are the engine's times of the last start and exit, or zero if there was none.
 	StartedAt, ExitedAt time.Time
 	ExitCode            int
+	OOMKilled           bool // the kernel killed one of its processes for lack of memory
 	// AlwaysRestarts means that the restart policy restarts the container regardless of its exit code.
 	AlwaysRestarts bool
 	// AutoRemove means that the engine deletes the container and its anonymous volumes when it stops.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 )
 
@@ -526,7 +527,8 @@ type Replica struct {
 	// time, so the count distinguishes the instances.
 	PauseCount int
 	Phase      Phase
-	Detail     string // human-readable reason why it is not running
+	// Condition says why it is not running.
+	function.Condition
 }
 
 // Replicas returns the replicas that are running, stopping or wanted, in order.
@@ -542,16 +544,20 @@ func (f *Function) Replicas() []Replica {
 		case !ctr.shouldRun, ctr.Status == Running:
 			r.Phase = Stopping
 		default:
-			r.Phase, r.Detail = Waiting, ctr.waitingReason()
+			r.Phase = Waiting
+			r.Condition = ctr.waitingCondition()
 		}
 		replicas = append(replicas, r)
 	}
 	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
-		replicas = append(replicas, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.pendingClones[n].lastError})
+		replicas = append(replicas, Replica{
+			Name: f.CloneName(n), Phase: Waiting, Condition: failedAction(f.pendingClones[n].lastError),
+		})
 	}
 	if f.isScaleCapped && f.DesiredReplicas() > 0 {
 		replicas = append(replicas, Replica{
-			Name: f.CloneName(f.nextFreeNumber()), Phase: Uncreatable, Detail: f.UnclonableReason,
+			Name: f.CloneName(f.nextFreeNumber()), Phase: Uncreatable,
+			Condition: function.Condition{Cause: function.CauseUnschedulable, Detail: f.UnclonableReason},
 		})
 	}
 	return replicas
@@ -563,15 +569,4 @@ func (f *Function) CloneName(number int) string {
 		return fmt.Sprintf("%s-%d", originals[0].Name, number)
 	}
 	return fmt.Sprintf("clone-%d", number)
-}
-
-func (ctr *trackedContainer) waitingReason() string {
-	switch {
-	case ctr.lastError != "":
-		return ctr.lastError
-	case ctr.Status == Restarting, ctr.stopCause == CauseCrash:
-		return fmt.Sprintf("it exited with code %d and is being restarted; crash %d; see docker logs %s",
-			ctr.ExitCode, max(ctr.crashCount, 1), ctr.Name)
-	}
-	return ""
 }

@@ -88,6 +88,13 @@ functions:
   writer:
     command: [sh, -c, "trap 'sleep 0.5' TERM; %[2]s/demo-function & wait"]
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "0", SlimFaas/ReplicasAtStart: "1"}
+  exits: {command: [%[2]s/demo-function, fail, broken], annotations: {SlimFaas/Function: "true"}}
+  missing-command: {command: [%[2]s/missing], annotations: {SlimFaas/Function: "true"}}
+  wrong-port: {command: [%[2]s/demo-function], annotations: {SlimFaas/Function: "true", SlimFaas/Port: "9"}}
+  unhealthy:
+    command: [%[2]s/demo-function]
+    health: {path: /crash-reports/health}
+    annotations: {SlimFaas/Function: "true"}
 jobs:
   echoes: {command: [%[2]s/demo-function, echo], annotations: {SlimFaas/Job: "true"}}
   fails: {command: [%[2]s/demo-function, fail, no such book], annotations: {SlimFaas/Job: "true"}}
@@ -148,6 +155,13 @@ func readToken(t *testing.T, stateDir string) string {
 		t.Fatal(err)
 	}
 	return strings.TrimSpace(string(token))
+}
+
+func TestConformanceOfCauses(t *testing.T) {
+	testkit.SkipIfShort(t)
+	stateDir := startSupervisor(t)
+	driver := newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir))
+	orchestratortest.RunCauseSuite(t, driver, "missing-image", "out-of-memory") // processes have no memory limit
 }
 
 func TestConformance(t *testing.T) {

@@ -235,7 +235,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		ExternallyManaged: src.Fixed,
 		StoppedByUser:     src.StoppedByUser, RanToCompletion: src.Finished, SetupErrors: src.Problems,
 		DriverWarnings: src.Warnings, Command: src.Command, Project: src.Project, IgnoredHosts: src.IgnoredHosts,
-		Alias: src.Alias, ClaimedName: src.ClaimedName,
+		Alias: src.Alias, ClaimedName: src.ClaimedName, ConfigID: src.ConfigID,
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 
 		UnreachableReason: src.Unreachable, NoScaleDownReason: src.NoScaleDown, BusyReason: src.Busy,
@@ -260,8 +260,10 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 }
 
 func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
+	condition := src.Condition()
 	replica := orchestrator.Replica{
 		Name: src.Name, IncarnationID: src.Instance, Host: src.Host, NotReadyReason: src.Detail,
+		Cause: condition.Cause, CrashCount: condition.CrashCount,
 		ReadinessProbe: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 		FailsToStart: src.State == wire.LocalBackoff && src.Detail != "",
 		StartedAt:    timeFromUnixMs(src.StartedUnixMs),

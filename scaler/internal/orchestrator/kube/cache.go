@@ -552,17 +552,6 @@ func (cluster *clusterCache) isPodPatchForbidden(namespace string) bool {
 	return cluster.podPatchForbidden[namespace] || cluster.podPatchForbidden[""]
 }
 
-// flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
-func flagMissingPort(replicas []orchestrator.Replica) {
-	for i := range replicas {
-		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.TerminatingOrFailed {
-			r.Phase = orchestrator.Pending
-			r.NotReadyReason = "no port is declared: create a Service for it, add ports: [{containerPort: " +
-				`8080}] to its container, or set SlimFaas/Port: "8080"`
-		}
-	}
-}
-
 // explainOrderedStart appends to the NotReadyReason of each unready replica of an ordered StatefulSet that later pods
 // are waiting for that replica.
 func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string) {

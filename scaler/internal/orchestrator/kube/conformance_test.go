@@ -146,6 +146,28 @@ func TestConformance(t *testing.T) {
 	})
 }
 
+func TestConformanceOfCauses(t *testing.T) {
+	fixture, namespace := newClusterFixture(t)
+	const indent = "\n          "
+	add := func(lines ...string) [2]string {
+		return [2]string{"ports:", strings.Join(lines, indent) + indent + "ports:"}
+	}
+	var manifests strings.Builder
+	for name, change := range map[string][2]string{
+		"exits":           add("command: [/demo-function, fail, broken]"),
+		"missing-image":   {"demo-function:dev", "demo-function:missing"},
+		"missing-command": add("command: [/missing]"),
+		"out-of-memory":   add(`env: [{name: HOLD_MB, value: "200"}]`, "resources: {limits: {memory: 32Mi}}"),
+		"wrong-port":      {"httpGet: {path: /health, port: 8080}", "tcpSocket: {port: 9}"},
+		"unhealthy":       {"/health", "/crash-reports/health"},
+	} {
+		manifest := fmt.Sprintf(deploymentManifest, namespace, name, 1, "")
+		manifests.WriteString(strings.Replace(manifest, change[0], change[1], 1))
+	}
+	kubectl(t, manifests.String(), "apply", "-f", "-")
+	orchestratortest.RunCauseSuite(t, fixture.Orchestrator)
+}
+
 // cronJobManifest defines a job. It takes the namespace, the name and the demo function's arguments.
 const cronJobManifest = `---
 apiVersion: batch/v1

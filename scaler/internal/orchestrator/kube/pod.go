@@ -14,7 +14,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
 // podTemplateHashLabel is the label that the Deployment controller puts on the pods of a ReplicaSet. Its value is also
@@ -64,6 +63,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	}
 	r.Phase, r.NotReadyReason, r.Unschedulable = podPhase(pod, status, r.WasReady)
 	r.FailsToStart = r.Phase == orchestrator.Pending && stuckReason(pod) != ""
+	setCause(&r, pod, target.container, status)
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}
@@ -250,36 +250,4 @@ func notReadyDetail(ready *corev1.PodCondition) string {
 		return "not ready yet"
 	}
 	return cmp.Or(ready.Message, ready.Reason, "not ready yet")
-}
-
-// maxDetailBytes limits messages from the container runtime.
-const maxDetailBytes = 300
-
-// stuckReason returns why a container of the pod cannot run, such as a failed image pull, a crash or a
-// missing ConfigMap. It returns "" if no container is stuck.
-func stuckReason(pod *corev1.Pod) string {
-	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
-		for i := range statuses {
-			status := &statuses[i]
-			waiting := status.State.Waiting
-			if waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing" ||
-				waiting.Reason == "" {
-				continue
-			}
-			text := fmt.Sprintf("container %s: %s", status.Name, waiting.Reason)
-			if lastExit := status.LastTerminationState.Terminated; lastExit != nil {
-				text += fmt.Sprintf(" (it exited with code %d", lastExit.ExitCode)
-				if line := printable.ErrorLine(lastExit.Message, maxDetailBytes/2); line != "" {
-					text += ", last error: " + strconv.Quote(line)
-				}
-				text += ")"
-			}
-			if waiting.Message != "" {
-				text += ": " + waiting.Message
-			}
-			// Truncation may split a rune, and invalid UTF-8 cannot be sent in a protobuf string.
-			return strings.ToValidUTF8(text[:min(len(text), maxDetailBytes)], "")
-		}
-	}
-	return ""
 }

@@ -1,0 +1,30 @@
+package plan
+
+import (
+	"fmt"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// waitingCondition says why a wanted container is not running. Older edges look for the word "crash" in its text.
+func (ctr *trackedContainer) waitingCondition() function.Condition {
+	hasCrashed := ctr.Status == Restarting || ctr.stopCause == CauseCrash
+	if ctr.lastError != "" || !hasCrashed {
+		return failedAction(ctr.lastError)
+	}
+	c := function.Condition{Cause: function.CauseOfExit(ctr.ExitCode, ctr.OOMKilled), CrashCount: max(ctr.crashCount, 1)}
+	exit := fmt.Sprintf("it exited with code %d", ctr.ExitCode)
+	if ctr.OOMKilled {
+		exit += " (OOMKilled: it needs more memory)"
+	}
+	c.Detail = fmt.Sprintf("%s and is being restarted; crash %d; see docker logs %s", exit, c.CrashCount, ctr.Name)
+	return c
+}
+
+// failedAction returns the condition for the engine's error, which may be empty.
+func failedAction(errorText string) function.Condition {
+	if errorText == "" {
+		return function.Condition{}
+	}
+	return function.Condition{Cause: function.CauseCannotRun, Detail: errorText}
+}
