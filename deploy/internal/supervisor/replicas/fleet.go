@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -60,6 +61,7 @@ type workload struct {
 	scaledForRestart bool // the last scale request was part of a restart
 
 	fn              manifest.Function
+	configID        string // empty until the function is replaced or its files change
 	desiredReplicas int
 	// revision is the version number of the state that was published last. It is kept here because Status
 	// still lists a function after its removal.
@@ -101,7 +103,9 @@ func newReplica(name string, index int) *replica {
 
 // requestStop tells the replica to shut down. Fleet.mu is held.
 func (r *replica) requestStop() {
-	r.stopping, r.status.State, r.status.Detail = true, wire.LocalStopping, ""
+	r.stopping = true
+	r.status.State = wire.LocalStopping
+	r.status.SetCondition(function.Condition{})
 	close(r.stopCh)
 }
 
@@ -325,7 +329,7 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	out := wire.LocalWorkload{
 		Name: w.fn.Name, Namespace: f.opts.Namespace, Annotations: w.fn.Annotations, Command: w.fn.DisplayCommand,
 		Wanted: w.desiredReplicas, Revision: w.revision, Fixed: w.fn.DebugURL != "", Replicas: []wire.LocalReplica{},
-		Restarting: w.scaledForRestart && w.desiredReplicas == 0,
+		Restarting: w.scaledForRestart && w.desiredReplicas == 0, ConfigID: w.configID,
 	}
 	for _, r := range w.sortedReplicas() {
 		if r.includeInStatus {

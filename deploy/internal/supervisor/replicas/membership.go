@@ -3,6 +3,7 @@ package replicas
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -75,6 +76,7 @@ func (f *Fleet) Replace(fn manifest.Function, viaScaler bool) (wasAwake bool) {
 	isPaused := f.opts.IsPaused != nil && f.opts.IsPaused(fn.Name)
 	wasAwake = old.desiredReplicas > 0 && !isPaused
 	w := &workload{fn: fn, replicas: map[int]*replica{}, scaledForRestart: wasAwake}
+	w.configID = strconv.FormatUint(old.revision, 10)
 	f.workloads[fn.Name] = w
 	f.startInitialReplicas(w)
 	if wasAwake && !viaScaler && fn.DebugURL == "" {

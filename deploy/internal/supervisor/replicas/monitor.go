@@ -373,9 +373,11 @@ func (m *monitor) publishReadiness(err error) {
 			m.fillAddress(status)
 		}
 		status.WasReady = m.health.wasEverReady
-		status.State, status.Detail = wire.LocalReady, ""
+		status.State = wire.LocalReady
+		status.SetCondition(function.Condition{})
 		if !m.health.ready {
-			status.State, status.Detail = wire.LocalNotReady, err.Error()
+			status.State = wire.LocalNotReady
+			status.SetCondition(function.Condition{Cause: probe.CauseOf(err), Detail: err.Error()})
 		}
 	})
 	if err == nil && m.listeners != nil && m.portSelector.annotationPort == 0 && m.port != 0 {
@@ -400,21 +402,23 @@ func (m *monitor) reportStartProblem(now time.Time, err error) {
 	}
 	// While it is still being determined whether the port speaks HTTP, there is no problem, and an earlier one is over.
 	if evidence := m.health.protocolByPort[m.port]; evidence.mayBeNonHTTP() && !evidence.notHTTP {
-		m.publishProblem("")
+		m.publishProblem("", "")
 		return
 	}
 	if !m.startProblemLogged && (problem != problemNoPort || now.Sub(m.health.notReadySince) > slowStartThreshold) {
 		m.startProblemLogged, m.replica.loggedProblem = true, problem
 		m.fleet.opts.Log.Warn("function is not ready yet", "replica", m.replica.name, "reason", problem)
 	}
-	m.publishProblem(problem)
+	m.publishProblem(probe.CauseOf(err), problem)
 }
 
 // publishProblem publishes a startup problem, or "" for none, if it has changed.
-func (m *monitor) publishProblem(problem string) {
+func (m *monitor) publishProblem(cause function.Cause, problem string) {
 	if problem != m.lastProblem {
 		m.lastProblem = problem
-		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) { status.Detail = problem })
+		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
+			status.SetCondition(function.Condition{Cause: cause, Detail: problem})
+		})
 	}
 }
 

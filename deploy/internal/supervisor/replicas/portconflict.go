@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -169,6 +170,7 @@ func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict por
 			Instance: status.Instance,
 			State:    wire.LocalBackoff,
 			Detail:   detail,
+			Cause:    function.CauseUnschedulable,
 			Unplaced: true, // like an unschedulable pod: tells the scaler that more replicas would not help
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -53,7 +54,9 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		restartDelay := backoff.Delay(crashCount)
 		detail := fmt.Sprintf("%s; crash %d, restarting in %v",
 			outcome.reason, crashCount, typed.FormatDuration(restartDelay))
+		reportedCrashes := crashCount
 		if f.opts.NoRestart {
+			reportedCrashes = 0
 			detail = outcome.reason + "; not restarted (--no-restart)"
 		}
 		f.opts.Log.Warn("replica is down", "fn", w.fn.Name, "replica", r.name, "reason", detail)
@@ -62,8 +65,8 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 				Name:     r.name,
 				Instance: status.Instance,
 				State:    wire.LocalBackoff,
-				Detail:   detail,
 			}
+			status.SetCondition(function.Condition{Cause: outcome.cause, CrashCount: reportedCrashes, Detail: detail})
 		})
 		timer := time.NewTimer(restartDelay)
 		if f.opts.NoRestart {
@@ -82,6 +85,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 type processOutcome struct {
 	// reason tells the user why the process exited or could not start.
 	reason           string
+	cause            function.Cause
 	wasReady         bool
 	stopWasRequested bool
 	// conflict is set, with a nonzero port, if the function needs a port that another process holds.
@@ -100,7 +104,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	}
 	port, err := f.opts.Ports.Allocate()
 	if err != nil {
-		return processOutcome{reason: err.Error()}
+		return processOutcome{reason: err.Error(), cause: function.CauseCannotRun}
 	}
 	defer f.opts.Ports.Release(port)
 	// listeners finds the sockets on which the process listens. It is usable even after an error.
@@ -110,7 +114,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	}
 	p, err := f.opts.ProcessManager.Start(f.processSpec(w.fn, r, port))
 	if err != nil {
-		return processOutcome{reason: err.Error()}
+		return processOutcome{reason: err.Error(), cause: function.CauseCannotRun}
 	}
 	listeners.process = p
 	// The instance ID distinguishes successive processes of the same replica. Edges read the PID from it.
@@ -131,7 +135,10 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	case readyTimedOut:
 		p.Stop(f.opts.ForceStopCh)
 		reason := timeoutReason(m.health.check.StartupTimeout, m.health.wasEverReady, m.lastProblem)
-		return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
+		if m.health.wasEverReady {
+			return processOutcome{reason: reason, cause: function.CauseUnhealthy, wasReady: true}
+		}
+		return processOutcome{reason: reason, cause: function.CauseStartTimeout}
 	case portConflicted:
 		p.Stop(f.opts.ForceStopCh)
 		return processOutcome{conflict: m.conflict}
@@ -145,10 +152,13 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 			return processOutcome{conflict: conflict}
 		}
 	}
-	return processOutcome{reason: p.ExplainExit(!m.health.wasEverReady), wasReady: m.health.wasEverReady}
+	return processOutcome{
+		reason: p.ExplainExit(!m.health.wasEverReady), cause: function.CauseOfExit(p.ExitCode(), false),
+		wasReady: m.health.wasEverReady,
+	}
 }
 
-// timeoutReason explains why SlimFaas stopped a process that was not ready for too long. The edge recognizes
+// timeoutReason explains why SlimFaas stopped a process that was not ready for too long. Older edges recognize
 // the prefix "start timed out".
 func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
 	reason := fmt.Sprintf("start timed out: not ready for %v", typed.FormatDuration(timeout))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
@@ -35,6 +36,7 @@ func (f *Fleet) Restart(name string) error {
 	}
 	// The replacements start only when the old replicas have exited.
 	w.waitingForOldReplicas = len(w.replicas) > 0
+	w.configID = strconv.FormatUint(w.revision, 10)
 	// Send the function's new state to the scalers that watch it.
 	f.publish(w)
 	return nil
