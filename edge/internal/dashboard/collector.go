@@ -3,7 +3,6 @@ package dashboard
 import (
 	"context"
 	"math"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -215,6 +214,8 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
 	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
+	row.ReasonCode = record.Code()
+	row.LastFailedStart = record.GetLastFailedStart().View()
 	row.Unreachable = record.GetUnreachable()
 	row.TCPOnly = f.IsTCPOnly()
 	if row.TCPOnly {
@@ -224,7 +225,7 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 		row.Warning = warnings[0]
 	}
 	var starting, draining int
-	isCrashing := slices.ContainsFunc(record.GetObstacles(), replica.IsCrashDetail)
+	isCrashing := false
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_READY:
@@ -233,12 +234,14 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 			draining++
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
 			starting++
-			isCrashing = isCrashing || replica.IsCrashDetail(r.GetDetail()) && !replica.IsStartTimeoutDetail(r.GetDetail())
+			condition := r.Condition()
+			isCrashing = isCrashing || (condition.IsBackingOff() && condition.Cause != function.CauseStartTimeout)
 		}
 	}
 	switch {
 	case len(record.GetProblems()) > 0:
 		row.State, row.Reason = Broken, strings.Join(record.GetProblems(), "; ")
+		row.ReasonCode = function.CodeInvalid
 	case row.ReadyReplicas > 0:
 		row.State = Ready
 	case isCrashing:
@@ -253,9 +256,10 @@ func DescribeFunction(f *replica.Function) FunctionRow {
 	if row.State == Crashing || row.State == Starting {
 		if details := notReadyReasons(record); len(details) > 0 {
 			row.Reason = details[0]
+			row.ReasonCode = function.CodeStarting
 		}
 	}
-	row.IsIdle = isIdle(record) && row.Reason == record.GetReason()
+	row.IsIdle = row.ReasonCode == function.CodeIdle
 	return row
 }
 
@@ -267,12 +271,6 @@ func HostOf(f *replica.Function) string {
 		}
 	}
 	return ""
-}
-
-// isIdle reports whether a function is awake only because its idle timeout has not expired yet. Scalers of
-// releases up to commit 175a176 do not set the Idle field, so they are recognized by their reason text.
-func isIdle(record *wire.FunctionRecord) bool {
-	return record.GetIdle() || record.GetReason() == function.ReasonIdle
 }
 
 // predictSleepTime returns when the function will scale to zero if it gets no more calls, or the zero time if

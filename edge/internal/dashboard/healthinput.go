@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -59,11 +60,11 @@ func functionHealthInput(
 ) health.Function {
 	record, history := f.Record(), f.StartHistory()
 	input := health.Function{
-		Name: f.Name(), AnnotationErrors: strings.Join(record.GetProblems(), "; "), CrashMessage: history.CrashDetail,
+		Name: f.Name(), AnnotationErrors: strings.Join(record.GetProblems(), "; "), CrashMessage: history.Crash.Detail,
 		StartingSince: history.StartingSince, TypicalStartTime: history.TypicalStartDuration, ReadySince: history.ReadySince,
 		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
-		DeadLetters: asyncCalls.deadLetters, StartTimedOut: replica.IsStartTimeoutDetail(history.CrashDetail),
+		DeadLetters: asyncCalls.deadLetters, StartTimedOut: history.Crash.Cause == function.CauseStartTimeout,
 		GroupHolder: f.GroupHolder(), IsDraining: len(f.DrainingReplicas()) > 0, LongestDrain: f.LongestDrain(),
 	}
 	if reasons := notReadyReasons(record); len(reasons) > 0 {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // State summarizes the state of a function.
@@ -26,6 +27,10 @@ type FunctionRow struct {
 	State State  `json:"State"`
 	// Reason explains to a user why the function is in this state.
 	Reason string `json:"Why"`
+	// ReasonCode is the code of Reason. It may be empty if the scaler runs an older release.
+	ReasonCode function.ReasonCode `json:"-"`
+	// LastFailedStart is set until a start succeeds or the function changes.
+	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`
 	// Paused is true while an operator has forced the function to zero replicas. State is then Asleep or
 	// Draining.
 	Paused bool `json:"Paused,omitempty"`

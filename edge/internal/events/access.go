@@ -5,12 +5,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// privatePathReason explains to operators why a subscriber did not get an event.
-const privatePathReason = "skipped: the publisher is external, and SlimFaas/PathsStartWithVisibility makes the path " +
-	"private"
 
 // permittedSubscribers returns the subscribers that the caller may reach at a path, sorted by name. skipped are those
 // that it could reach at another path.
@@ -36,7 +33,7 @@ func (p *Publisher) recordSkipped(event string, skipped []*replica.Function) {
 	for _, f := range skipped {
 		p.skippedCount.Add(1)
 		p.opts.RecentDeliveries.AddEvent(event, time.Now().UnixMilli(),
-			[]*wire.EventResult{{Function: f.Name(), Error: privatePathReason}})
+			[]*wire.EventResult{{Function: f.Name(), Error: function.ReasonPrivatePath, Skipped: true}})
 	}
 }
 

@@ -62,7 +62,7 @@ func TestRuleThatArrivesDuringAWakeApplies(t *testing.T) {
 			return nil
 		}
 		report, _ := fx.mustPublish("e", false)
-		if results := <-report; len(results) != 1 || results[0].GetError() != privatePathReason {
+		if results := <-report; len(results) != 1 || results[0].GetError() != function.ReasonPrivatePath {
 			t.Errorf("results = %v", results)
 		}
 	})

@@ -122,7 +122,8 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	if d.hasBecomePrivate() {
 		d.publisher.skippedCount.Add(1)
-		d.result.Error = privatePathReason
+		d.result.Error = function.ReasonPrivatePath
+		d.result.Skipped = true
 		return false
 	}
 	lease, ok := d.fn.TryLeaseForEvent(d.replicaName)

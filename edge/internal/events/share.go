@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -185,7 +186,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			}
 			delete(pending, key)
 			// The helper made no attempt, for example because it does not know the replica.
-			if r.GetTries() == 0 && r.GetError() != privatePathReason {
+			if r.GetTries() == 0 && !r.GetSkipped() && !function.IsLegacySkip(r.GetError()) {
 				undelivered = append(undelivered, d)
 				continue
 			}

@@ -85,6 +85,8 @@ type Installation struct {
 	DefaultCorsHosts []string
 	// WakeLoops are the functions that never stay asleep.
 	WakeLoops []WakeLoop
+	// FailedStarts are the last failed starts of the functions that have one.
+	FailedStarts []FailedStart
 }
 
 // Check is the result of one of the checks of `slimfaas doctor`.
@@ -230,6 +232,7 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
 	}
+	check.Notes = append(check.Notes, describeFailedStarts(in)...)
 	if in.hasIssue(FunctionTableNotSynced) || in.hasIssue(NoLeadingScaler) {
 		check.Unchecked = []string{"The edge has no current state of the replicas from a leading scaler."}
 	}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -101,10 +101,9 @@ func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 // describeStartTimeout returns the issue of a function whose replica keeps running without becoming ready. It
 // has the kind Crashing, on which alerts rely, but its text does not claim a crash.
 func describeStartTimeout(f *Function) Issue {
-	cause, _, _ := strings.Cut(f.CrashMessage, "; crash ") // drops the restart counter
 	issue := Issue{
 		Kind: Crashing, Severity: Critical, Text: f.Name + " fails to start.", StartTimedOut: true,
-		Reason: formatDetail("Its ", cause), Remedy: f.startHint(),
+		Reason: formatDetail("Its ", function.DisplayFailure(f.CrashMessage)), Remedy: f.startHint(),
 	}
 	if !f.ReadySince.IsZero() {
 		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" fails to start."

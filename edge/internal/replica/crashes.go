@@ -24,9 +24,9 @@ type crashTracker struct {
 }
 
 type replicaCrashes struct {
-	statusDetail string // from the orchestrator; changes with each crash (restart count or backoff)
-	count        int
-	firstCrashAt time.Time
+	reportedCount int // the orchestrator's count, which may include earlier crashes
+	count         int
+	firstCrashAt  time.Time
 }
 
 // observe updates the counts from the function's newest record in the function table. It returns the time
@@ -35,7 +35,7 @@ func (c *crashTracker) observe(now time.Time, record *wire.FunctionRecord) (cras
 	startingCount, crashLoopingCount := 0, 0
 	isListed := map[string]bool{}
 	for _, r := range record.GetReplicas() {
-		name, detail := r.GetName(), r.GetDetail()
+		name := r.GetName()
 		isListed[name] = true
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_READY:
@@ -48,11 +48,14 @@ func (c *crashTracker) observe(now time.Time, record *wire.FunctionRecord) (cras
 			continue
 		}
 		crashes := c.byReplica[name]
-		if IsCrashDetail(detail) && detail != crashes.statusDetail {
+		if condition := r.Condition(); condition.IsBackingOff() && condition.CrashCount != crashes.reportedCount {
 			if crashes.count == 0 {
 				crashes.firstCrashAt = now
 			}
-			crashes.statusDetail, crashes.count, c.lastStartCrashed, c.lastCrashDetail = detail, crashes.count+1, true, detail
+			crashes.reportedCount = condition.CrashCount
+			crashes.count++
+			c.lastStartCrashed = true
+			c.lastCrashDetail = condition.Detail
 			if c.byReplica == nil {
 				c.byReplica = map[string]replicaCrashes{}
 			}

@@ -154,8 +154,7 @@ func (f *Function) BusyReplicas() []*wire.BusyReplica {
 func (f *Function) FailsToStart() bool {
 	record := f.Record()
 	configErrors, startFailures := record.GetProblems(), record.GetObstacles()
-	return len(configErrors) > 0 || len(startFailures) > 0 ||
-		slices.ContainsFunc(record.GetReplicas(), func(r *wire.Replica) bool { return IsCrashDetail(r.GetDetail()) })
+	return len(configErrors) > 0 || len(startFailures) > 0 || slices.ContainsFunc(record.GetReplicas(), isBackingOff)
 }
 
 // CanStart reports whether the function can be expected to start: nothing prevents it, and its last start did
@@ -168,17 +167,7 @@ func (f *Function) InCrashLoop(now time.Time) bool {
 	return !startsAt.IsZero() && !now.Before(startsAt)
 }
 
-// IsCrashDetail reports whether a replica's status detail describes a crash. Kubernetes, Docker and bin/local
-// all use the word "crash" for that.
-func IsCrashDetail(detail string) bool {
-	return strings.Contains(strings.ToLower(detail), "crash")
-}
-
-// IsStartTimeoutDetail reports whether a replica's status detail says that bin/local stopped it because it never
-// became ready. Such a detail also counts as a crash, because the replica is restarted with the same backoff.
-func IsStartTimeoutDetail(detail string) bool {
-	return strings.HasPrefix(detail, "start timed out")
-}
+func isBackingOff(r *wire.Replica) bool { return r.Condition().IsBackingOff() }
 
 // Diagnosis returns a sentence, with a leading space, on what is known to keep the function's replicas from
 // running, or "" if nothing is. It must not be shown to external callers.
@@ -192,7 +181,7 @@ func (f *Function) Diagnosis() string {
 			details = append(details, text)
 		}
 	}
-	if detail := f.snapshot.Load().crashDetail; detail != "" && !slices.ContainsFunc(details, IsCrashDetail) {
+	if detail := f.snapshot.Load().crashDetail; detail != "" && !slices.ContainsFunc(record.GetReplicas(), isBackingOff) {
 		details = append(details, detail)
 	}
 	if len(details) == 0 {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -17,10 +18,10 @@ type StartHistory struct {
 	// SawBecomeReady is false if the function was already ready in the first record that this edge received.
 	// ReadySince is then the time of that record.
 	SawBecomeReady       bool
-	TypicalStartDuration time.Duration // moving average of start durations; 0 if none was seen
-	CrashDetail          string        // status detail of a crashed replica that is not ready again
+	TypicalStartDuration time.Duration      // moving average of start durations; 0 if none was seen
+	Crash                function.Condition // of a crashed replica that is not ready again
 
-	crashedReplica    string // the replica that CrashDetail describes
+	crashedReplica    string // the replica that Crash describes
 	hasRecord         bool   // at least one record was applied
 	isStartMeasurable bool   // the current start was seen from its beginning, without a crash
 	isWanted          bool   // the desired replica count is above 0
@@ -47,10 +48,12 @@ func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) Sta
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):
-		case IsCrashDetail(r.GetDetail()):
-			updated.crashedReplica, updated.CrashDetail = r.GetName(), r.GetDetail()
+		case isBackingOff(r):
+			updated.crashedReplica = r.GetName()
+			updated.Crash = r.Condition()
 		case r.GetName() == h.crashedReplica: // the record omits the crash while the replica restarts
-			updated.crashedReplica, updated.CrashDetail = h.crashedReplica, h.CrashDetail
+			updated.crashedReplica = h.crashedReplica
+			updated.Crash = h.Crash
 		}
 	}
 	switch {
@@ -67,9 +70,10 @@ func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) Sta
 	case record.GetWanted() == 0: // the desired replica count is 0
 	case h.StartingSince.IsZero():
 		updated.StartingSince, updated.isStartMeasurable = now, h.hasRecord && h.ReadySince.IsZero() &&
-			updated.CrashDetail == ""
+			!updated.Crash.IsBackingOff()
 	default:
-		updated.StartingSince, updated.isStartMeasurable = h.StartingSince, h.isStartMeasurable && updated.CrashDetail == ""
+		updated.StartingSince = h.StartingSince
+		updated.isStartMeasurable = h.isStartMeasurable && !updated.Crash.IsBackingOff()
 	}
 	return updated
 }

@@ -69,7 +69,7 @@ func awaitsAddress(rec *wire.FunctionRecord, r *wire.Replica) bool {
 	}
 	isStarting := r.GetState() == wire.ReplicaState_REPLICA_STATE_PENDING ||
 		r.GetState() == wire.ReplicaState_REPLICA_STATE_STARTING
-	hasFailed := r.GetDetail() != "" && rec.GetWorkload() == "" // on Kubernetes, a healthy start may have a detail too
+	hasFailed := r.Condition().Cause != "" && rec.GetWorkload() == "" // on Kubernetes, a healthy start may have one too
 	return isStarting && r.GetHost() == "" && !r.GetSharedAddress() && !hasFailed
 }
 

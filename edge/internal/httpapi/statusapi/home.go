@@ -65,6 +65,10 @@ func homeEntry(caller *access.Principal, f *replica.Function) procstatus.ListedF
 	if caller.MayFor(access.SeeScaling, f) {
 		row := dashboard.DescribeFunction(f)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
+		entry.ReasonCode = row.ReasonCode
+	}
+	if caller.MayFor(access.SeeSettings, f) {
+		entry.LastFailedStart = f.Record().GetLastFailedStart().View()
 	}
 	return entry
 }

@@ -90,7 +90,7 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		},
 		apitest.InternalPeer: {
 			`{"NumberReady":3,"NumberRequested":7,"PodType":"Deployment","Visibility":"Private","Name":"vault"}`,
-			`"Name":"vault","State":"Broken","Reason":"x: not a number"}`,
+			`"Name":"vault","State":"Broken","Reason":"x: not a number","ReasonCode":"Invalid"}`,
 		},
 	} {
 		for path, part := range map[string]string{

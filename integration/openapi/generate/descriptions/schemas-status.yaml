@@ -62,6 +62,10 @@ schemas:
         `Ready`, `Starting` or `Asleep`. Callers who may see details can also get `Draining`, `Crashing` or `Broken`
         (invalid annotations).
       Reason: Why the function is in this state. Empty for callers who may not see details.
+      ReasonCode: &reasonCode >-
+        A stable code for `Reason`, such as `Asleep`, `Idle` or `Calls`. Later releases may add codes.
+      LastFailedStart: &failedStart >-
+        Present until a start succeeds or the function changes. Hidden from external callers.
       Paused: &paused True if an operator has paused the function.
       Trouble: &issueKind The kind of the function's most severe health issue.
       TroubleText: &issueText A description of that issue.
@@ -69,6 +73,15 @@ schemas:
       Ports: &edgePorts The function's own ports on the edges (`SlimFaas/Listen` and Kubernetes Services).
       TCPOnly: &tcpOnly True if the function has only TCP ports, and therefore no HTTP routes.
       Unreachable: &unreachable Why edges cannot call the function, such as a database on a private Docker network.
+  FailedStart:
+    go: shared/function.FailedStart
+    text: The last start of a function that failed.
+    fields:
+      Cause: >-
+        `Crashed`, `OOMKilled`, `ImageUnavailable`, `CannotRun`, `Unschedulable`, `PortClosed`, `Unhealthy` or
+        `StartTimeout`. Later releases may add codes.
+      Detail: What the orchestrator reported.
+      At: When the scaler noticed the failure, in Unix milliseconds.
   EdgePort:
     go: shared/portview.Port
     text: A port on the edges whose traffic goes to one function.
@@ -138,6 +151,9 @@ schemas:
       Replicas: The current replica counts.
       Decision: The number of replicas that the function should have.
       Reason: The reason for the decision.
+      ReasonCode: *reasonCode
+      LastFailedStart: *failedStart
+      AwaitsOpenCalls: True if open calls or connections delay a drain.
       Facts: The inputs to the decision.
       WhatWouldChangeIt: What would lead to a different decision.
       Command: The command line of a local process, without secrets.
@@ -551,6 +567,7 @@ schemas:
       State: "`Ready`, `Starting`, `Asleep`, `Draining`, `Crashing` or `Broken` (invalid annotations)."
       Why: Why the function is in this state.
       Paused: *paused
+      LastFailedStart: *failedStart
       Idle: True if the function is awake only because its idle timeout has not expired.
       Trouble: *issueKind
       TroubleText: *issueText

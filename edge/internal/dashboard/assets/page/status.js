@@ -5,8 +5,8 @@ import { formatDuration, pluralize } from "./format.js";
 // States that need attention sort first.
 const stateOrder = ["Broken", "Crashing", "Starting", "Draining", "Ready", "Asleep"];
 
-export const needsAttention = (f) => Boolean(f.Trouble || f.Warning);
-export const rank = (f) => (f.Trouble ? -20 : f.Warning ? -10 : 0) + stateOrder.indexOf(f.State);
+export const needsAttention = (f) => Boolean(f.Trouble || f.Warning || f.LastFailedStart);
+export const rank = (f) => (f.Trouble ? -20 : needsAttention(f) ? -10 : 0) + stateOrder.indexOf(f.State);
 export const isAwake = (f) => f.State !== "Asleep" && f.State !== "Broken";
 export const stateOf = (f) => (f.Paused && f.State === "Asleep" ? "Paused" : f.State);
 
@@ -21,12 +21,17 @@ export const issueOf = (f, issues) =>
   issues.find((issue) => issue.Kind === f.Trouble && issue.Function === f.Name) ??
   issues.find((issue) => issue.Kind === f.Trouble && !issue.Function);
 
-// alertsOf returns a row's alerts: the most severe issue without the function's name, the dead letters, and the
-// first warning about its annotations. It omits an issue that only repeats the state.
-export function alertsOf({ Name, State, Trouble, TroubleText: text = "", Dead, Warning }) {
+// failedStartOf returns a function's last failed start, unless it is reported as crashing anyway.
+export const failedStartOf = (f) => (f.Trouble === "crashing" ? undefined : f.LastFailedStart);
+
+// alertsOf returns a row's alerts: the most severe issue without the function's name, the last failed start, the dead
+// letters, and the first warning about its annotations. It omits an issue that only repeats the state.
+export function alertsOf(f) {
+  const { Name, State, Trouble, TroubleText: text = "", Dead, Warning } = f;
   const worst = (text.startsWith(`${Name} `) ? text.slice(Name.length + 1) : text).replace(/^(is|has) |\.$/g, "");
-  const isRedundant = Trouble === "dead-letters" || worst === State.toLowerCase();
-  return [!isRedundant && worst, Dead > 0 && pluralize(Dead, "dead letter"), Warning].filter(Boolean);
+  const isRedundant = Trouble === "dead-letters" || (Trouble === "crashing" && State === "Crashing");
+  const failure = failedStartOf(f) && `last start failed (${f.LastFailedStart.Cause})`;
+  return [!isRedundant && worst, failure, Dead > 0 && pluralize(Dead, "dead letter"), Warning].filter(Boolean);
 }
 
 // describeReason returns the reason for a function's state, without what the row already shows.
