@@ -93,6 +93,9 @@ func (d *Doctor) Diagnose(ctx context.Context) []health.Check {
 			}
 		}
 		in.AmbiguousNames = append(in.AmbiguousNames, f.Record().GetAmbiguousNames()...)
+		if start := f.Record().GetLastFailedStart(); start != nil {
+			in.FailedStarts = append(in.FailedStarts, health.FailedStart{Function: f.Name(), FailedStart: start.View()})
+		}
 		if count := f.Record().GetWakeLoop(); count > 0 {
 			in.WakeLoops = append(in.WakeLoops, health.WakeLoop{Function: f.Name(), Count: count})
 		}
