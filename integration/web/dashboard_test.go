@@ -130,6 +130,7 @@ func TestDashboard(t *testing.T) {
 		{"starts with the list", testListIsOnFirstScreen},
 		{"is used by keyboard alone", testKeyboardNavigation},
 		{"passes axe-core", testAccessibility},
+		{"shows a failed start", testFailedStart},
 		{"retries a failed script", testRetriesFailedScript},
 		{"reconnects", testReconnects},
 	} {

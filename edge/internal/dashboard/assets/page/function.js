@@ -10,7 +10,7 @@ import { renderBackticks } from "./header.js";
 import { Logs } from "./logs.js";
 import { Metrics } from "./metrics.js";
 import { Output } from "./output.js";
-import { describeNext, describeReason, isAwake, stateOf } from "./status.js";
+import { describeNext, describeReason, failedStartOf, isAwake, stateOf } from "./status.js";
 import { TestRequest } from "./testrequest.js";
 
 const tail = 20; // lines of a replica's output
@@ -27,6 +27,7 @@ function Summary({ f, issue, now, explanation }) {
   const repeatsReason = (text) => reason.includes(text) || text.endsWith(`: ${f.Why}`);
   const shown = [...problems.filter((text) => !repeatsReason(text)), ...warnings];
   const stateIsIssue = f.State === "Crashing" || f.State === "Broken";
+  const failure = failedStartOf(f);
   const isOwnIssue = issue?.Function === f.Name; // a shared entry has the cause of another function
   return html`
     ${f.Trouble && f.Trouble !== "dead-letters" && !stateIsIssue && html`
@@ -40,6 +41,11 @@ function Summary({ f, issue, now, explanation }) {
       ${explanation?.WhatWouldChangeIt && html`
         ${" "}<span class="quiet">Next: ${localizeTimes(explanation.WhatWouldChangeIt)}.</span>`}
     </p>
+    ${failure && html`
+      <p>
+        <strong class="problem">The last start failed (${failure.Cause})</strong>
+        ${` ${formatDuration(Math.min(failure.At, now), now)} ago: ${failure.Detail}`}
+      </p>`}
     ${explanation?.OrderingKeys?.map((text) => html`<p>Ordering: ${text}</p>`)}
     ${explanation?.RateLimit && html`<p>Rate limit: ${explanation.RateLimit}</p>`}
     ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${text}</li>`)}</ul>`}
