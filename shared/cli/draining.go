@@ -90,7 +90,7 @@ func (p *drainProgress) print(state *explanation) {
 	switch {
 	case text == "" || text == p.printedWait:
 		return
-	case describesOpenCalls(text):
+	case state.isWaitingForCalls():
 		fmt.Fprintln(p.out, "waiting for running calls: "+text)
 	case time.Since(p.waitingSince) >= quietFor:
 		fmt.Fprintln(p.out, "waiting: "+text)
@@ -108,6 +108,3 @@ func (p *drainProgress) print(state *explanation) {
 			"older release")
 	}
 }
-
-// describesOpenCalls reports whether a text from WaitingFor is like "1 open on fib-0 at edge-0".
-func describesOpenCalls(text string) bool { return strings.Contains(text, " open on ") }

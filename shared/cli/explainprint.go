@@ -78,7 +78,7 @@ func (result *explanation) describeState(listedState string) string {
 		return "is awake"
 	case len(result.Problems) > 0:
 		return "is misconfigured"
-	case result.Replicas.Draining > 0 && slices.ContainsFunc(result.WaitingFor, describesOpenCalls):
+	case result.Replicas.Draining > 0 && result.isWaitingForCalls():
 		return "is draining"
 	case result.Replicas.Requested > 0:
 		return "is not ready"
@@ -112,7 +112,7 @@ func (result *explanation) describeNext(listedState string) string {
 			next += " or busy"
 		}
 	}
-	if result.Reason == function.ReasonIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
+	if result.code() == function.CodeIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
 		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
 	}
 	if listedState == "Crashing" && result.Pause == nil {
@@ -152,6 +152,10 @@ func (result *explanation) problemRows(
 	if !isInFirstLine || len(result.NotReadyReasons) > 1 {
 		rows.add("Not ready", result.NotReadyReasons...)
 	}
+	if start := result.LastFailedStart; start.Cause != "" && listed.State != "Crashing" {
+		age := max(time.Since(time.UnixMilli(start.AtUnixMs)), time.Second)
+		rows.add("Last start", fmt.Sprintf("failed %s ago (%s): %s", formatDuration(age), start.Cause, start.Detail))
+	}
 	rows.add("Warning", result.Warnings...)
 	if len(result.NotReadyReasons) > 0 || len(result.Problems) == 0 && listed.needsExplanation() {
 		commands = append(commands, programName+" logs "+result.Function)
@@ -167,7 +171,7 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	activity := &result.Inputs
 	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Requested, "ready", result.Replicas.Ready,
 		"starting", result.Replicas.Starting, "draining", result.Replicas.Draining))
-	if result.failsToStart(listedState) && result.Reason != function.ReasonIdle {
+	if result.failsToStart(listedState) && result.code() != function.CodeIdle {
 		rows.add("Reason", function.DisplayReason(result.Reason))
 	}
 	rows.add("Scaled by", result.ScaledBy)

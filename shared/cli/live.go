@@ -58,6 +58,8 @@ type liveFunction struct {
 	ErrorsPerSecond float64 `json:"Errors"`
 
 	Paused bool `json:"Paused"`
+
+	LastFailedStart function.FailedStart `json:"LastFailedStart"`
 }
 
 // apply returns a copy of s with update merged in.

@@ -87,7 +87,7 @@ func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		// Only operators get NowUnixMs, and only they may ask for an explanation.
-		if o.NowUnixMs == 0 || f.Reason != function.ReasonIdle || f.SleepsAtUnixMs > 0 || requests == maxRequests {
+		if o.NowUnixMs == 0 || f.Code() != function.CodeIdle || f.SleepsAtUnixMs > 0 || requests == maxRequests {
 			continue
 		}
 		requests++
@@ -153,6 +153,7 @@ func (o *overview) functionRows() [][]string {
 		if f.BlockedCalls > 0 && f.IssueKind == "" {
 			reason = pluralize(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
 		}
+		reason = prefixWithFailedStart(reason, f.State, f.LastFailedStart)
 		reason = prefixWithProblem(reason, f.Name, f.IssueText, f.Warning)
 		if f.needsExplanation() {
 			reason = truncate(reason, maxProblemWidth)
@@ -176,6 +177,14 @@ func (f *listedFunction) describePorts() string {
 	return text
 }
 
+// prefixWithFailedStart puts the last failed start before reason, unless that describes a start in progress.
+func prefixWithFailedStart(reason, state string, start function.FailedStart) string {
+	if start.Cause == "" || state == "Starting" || state == "Crashing" {
+		return reason
+	}
+	return fmt.Sprintf("last start failed (%s); %s", start.Cause, reason)
+}
+
 // prefixWithProblem returns the WHY column of the named function: its health issue or else its annotation
 // warning, if it has one, followed by reason.
 func prefixWithProblem(reason, name, issueText, warning string) string {
@@ -194,7 +203,7 @@ func (f *listedFunction) needsExplanation() bool {
 	if f.IssueKind != "" && f.IssueKind != deadLettersIssueKind {
 		return true
 	}
-	if f.State == "Starting" && f.Reason == function.ReasonIdle { // an ordinary start that no call waits for
+	if f.State == "Starting" && f.Code() == function.CodeIdle { // an ordinary start that no call waits for
 		return false
 	}
 	return f.Reason != "" && slices.Contains([]string{"Starting", "Crashing", "Broken"}, f.State)
@@ -218,7 +227,9 @@ func (o *overview) print(out io.Writer, programName string) error {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		hint := ""
-		switch {
+		switch start := f.LastFailedStart; {
+		case start.Cause != "" && f.IssueKind != crashingIssueKind && f.State != "Crashing":
+			hint = fmt.Sprintf("The last start of %s failed (%s): %s", f.Name, start.Cause, start.Detail)
 		case slices.ContainsFunc(o.Issues, func(issue function.Issue) bool { return issue.Function == f.Name }) &&
 			f.Warning == "" && f.IssueKind != deadLettersIssueKind:
 			continue // the issue has a remedy

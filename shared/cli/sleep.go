@@ -90,9 +90,6 @@ type sleepState struct {
 	DecidedReplicas *int `json:"Decision"` // the replica count that the scaler chose; nil if no scaler has responded
 }
 
-// zeroRequestedReasonPrefix begins the scaler's reason while the request for zero replicas is in effect.
-const zeroRequestedReasonPrefix = "an operator asked for 0"
-
 func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.DecidedReplicas > 0 }
 
 // isCheckingIdle reports whether the scaler is waiting for the result of an idle check.
@@ -113,14 +110,14 @@ func (s *sleepState) confirmTimeout() time.Duration {
 // the replicas are idle, during which a new call would keep the function awake.
 func (s *sleepState) isOutcomeFinal() bool {
 	if s.staysAwake() {
-		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix) && !s.isCheckingIdle()
+		return s.code() != function.CodeSleepRequested && !s.isCheckingIdle()
 	}
 	return len(s.WaitingFor) == 0
 }
 
 // awakeReason describes what keeps the function awake.
 func (s *sleepState) awakeReason() string {
-	cause := printable.Escape(function.DisplayReason(strings.TrimPrefix(s.Reason, zeroRequestedReasonPrefix+", but ")))
+	cause := printable.Escape(function.DisplayAwakeReason(s.Reason))
 	activity := &s.Inputs
 	var openWork []string
 	for _, kind := range []struct {

@@ -103,6 +103,7 @@ func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (l
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
 	for _, f := range visibleFunctions {
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), function.DisplayReason(f.Reason))
+		reason = prefixWithFailedStart(reason, f.State, f.LastFailedStart)
 		rows = append(rows, []string{
 			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
