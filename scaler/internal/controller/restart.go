@@ -107,7 +107,6 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 		return
 	}
 	requested := st.currentScale(f).DesiredReplicas
-	r.isSuspended = st.goesToSleep()
 	if r.isSuspended {
 		return
 	}

@@ -81,6 +81,7 @@ func (t *leaderTerm) watchRestart(now time.Time, f *workload.Function, st *funct
 		r.followCrashingReplicas(f)
 	}
 	st.updateRestartStatus(now, f)
+	r.isSuspended = st.goesToSleep()
 	if !r.isRunning() {
 		st.restart = nil
 	}
@@ -214,6 +215,8 @@ func (r *restart) endAsleep() {
 	r.status = procstatus.Restart{State: procstatus.RestartSucceeded}
 	if last.Cause.IsFailure() {
 		r.fail(last.Cause, last.Detail)
+	} else if !r.isSuspended && !r.startingSince.IsZero() { // as for a container that exits with 0
+		r.fail(function.CauseOther, "a new replica exited or was stopped before it was ready")
 	}
 }
 

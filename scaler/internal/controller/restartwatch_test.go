@@ -169,3 +169,25 @@ func TestRestartCountsCrashesThatTheDriverDoesNot(t *testing.T) {
 		})
 	})
 }
+
+func TestRestartEndsAtZeroReplicas(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		runRestart(fx, 1, func() {
+			fx.setOverride("api", 0, time.Minute)
+			fx.sleep(10 * time.Second)
+			fx.expectRestart(procstatus.RestartSucceeded, "")
+		})
+	})
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		runRestart(fx, 1, func() {
+			fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) {
+				w.DesiredReplicas = 0
+				w.Replicas = nil
+				w.RanToCompletion = true
+			})
+			fx.sleep(time.Second)
+			fx.expectRestart(procstatus.RestartFailed, function.CauseOther)
+		})
+	})
+}
