@@ -54,6 +54,7 @@ type assigner struct {
 	hadSucceeded        map[string]bool           // by function: a call had succeeded before this node became leader
 	lastAttemptAt       map[string]time.Time      // by function, from before its queue was created
 	leaderSince         time.Time
+	failedResponses     failedResponses
 	// pauses tracks when operators have paused functions, because that time does not count toward a call's
 	// age.
 	pauses pauseTracker
@@ -133,10 +134,13 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 		return
 	}
 	a.appliedIndex = index
+	var retried []fsm.Call
 	for _, c := range changes {
 		switch c.Topic {
 		case fsm.TopicCall:
 			a.onCallChanged(c, now, false)
+		case fsm.TopicRetry:
+			retried = append(retried, c.Call)
 		case fsm.TopicSession:
 			a.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
@@ -156,6 +160,9 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 		case fsm.TopicUpload:
 			a.uploads.onUploadChanged(*c.Upload, now)
 		}
+	}
+	if len(retried) > 0 {
+		a.retryNow(retried, now)
 	}
 }
 
@@ -184,6 +191,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	isWaiting := c.Call.State == fsm.Queued || c.Call.State == fsm.Delayed
 	if !isWaiting {
 		delete(a.firstBusyResponseAt, c.Call.ID)
+		a.failedResponses.remove(c.Call.ID)
 	}
 	if c.Call.State == fsm.Succeeded || (c.Call.State == fsm.Dead && currentAttempt != nil) {
 		q.stall = stall{}
@@ -400,6 +408,7 @@ func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Ti
 	f := att.decideFinish(a.observeResult(att, result, now), result, now)
 	f.ID, f.Fence = att.ID, att.Fence
 	att.finishCommand = &f
+	a.failedResponses.record(&f, result.response)
 	if f.Outcome == raftcmd.OutcomeReleased {
 		att.functionQueue.rate.refund(att.ID)
 	}
@@ -445,8 +454,8 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 	policy := retryPolicy{
 		callID: att.ID, spec: att.spec, attemptCount: att.Attempts, maxAttempts: att.MaxAttempts,
-		retainResponse: att.RetainResponse,
-		expiresAtMs:    a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
+		retainResponse: att.RetainResponse, regularAttemptAtMs: att.RegularAttemptUnixMs,
+		expiresAtMs: a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
 	}
 	if policy.spec == nil {
 		policy.spec = att.functionQueue.Spec

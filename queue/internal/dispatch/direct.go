@@ -74,6 +74,6 @@ func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) 
 		Replica: att.Replica,
 		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
 		DeadlineMs: uint64(attemptTimeout(a.retryPolicyFor(att).spec).Milliseconds()),
-		TryNumber:  att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts), KeepResult: att.RetainResponse,
+		TryNumber:  att.Attempts, MaxTries: att.announcedMaxAttempts(), KeepResult: att.RetainResponse,
 	}
 }

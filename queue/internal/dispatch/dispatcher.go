@@ -443,6 +443,17 @@ func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
 	})
 }
 
+// FailedResponse returns the beginning of the last response to a call that is being retried, or nil if this node does
+// not have it. The result is read-only.
+func (d *Dispatcher) FailedResponse(id raftcmd.ID) *wire.StoredAnswer {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.assigner == nil {
+		return nil
+	}
+	return d.assigner.failedResponses.get(id)
+}
+
 // BlockedKeys returns a few ordering keys of each function for which calls wait, the most important first.
 func (d *Dispatcher) BlockedKeys() (keys []BlockedKey) {
 	d.config.Raft.View(func(m *fsm.Machine) {

@@ -74,6 +74,8 @@ type retryPolicy struct {
 	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
 	retainResponse bool                    // the caller asked for the response to be retained
 	busyDuration   time.Duration           // time since the call's first consecutive busy response (such as 429)
+
+	regularAttemptAtMs int64 // if this attempt is an extra one, when the call was due without it
 }
 
 // decideOutcome turns the result of an attempt into a Finish, the Raft command that ends the attempt. The
@@ -175,6 +177,10 @@ func (p retryPolicy) expectsCallback() bool {
 // was its last attempt.
 func (p retryPolicy) retryOrFail(nowMs int64, status uint32, reason string) raftcmd.Finish {
 	finish := raftcmd.Finish{Outcome: raftcmd.OutcomeRetry, Status: status, Error: reason, NextAttemptUnixMs: nowMs}
+	if p.regularAttemptAtMs != 0 {
+		finish.NextAttemptUnixMs = max(nowMs, p.regularAttemptAtMs)
+		return p.failIfExpired(finish)
+	}
 	if p.spec == nil {
 		if p.attemptCount >= p.maxAttempts {
 			finish.Outcome, finish.NextAttemptUnixMs = raftcmd.OutcomeDead, 0

@@ -98,6 +98,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				}
 			case 7:
 				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + random.IntN(int(fx.lastCallID)+1))}})
+				fx.commit(raftcmd.RetryNow{IDs: []raftcmd.ID{{15: byte(1 + random.IntN(int(fx.lastCallID)+1))}}})
 			case 8:
 				if len(sentAttempts) > 0 {
 					sentAttempt := sentAttempts[random.IntN(len(sentAttempts))]

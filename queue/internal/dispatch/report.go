@@ -70,6 +70,7 @@ func (a *assigner) commandForReport(
 		att.functionQueue.stall.noteSetback(att, &finish, result, now)
 		finish.ID = att.ID
 		finish.Fence = att.Fence
+		a.failedResponses.remove(att.ID)
 	} else {
 		policy := retryPolicy{callID: r.ID, spec: a.getOrCreateQueue(r.Function, now).Spec, attemptCount: 1}
 		finish = decideOutcome(now.UnixMilli(), policy, result)

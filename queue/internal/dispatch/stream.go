@@ -274,7 +274,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		// Fence is the fencing token that identifies the attempt.
 		Id: att.ID[:], Function: functionName, Workload: workload, Fence: att.Fence, Replica: att.Replica,
 		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
-		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),
+		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: att.announcedMaxAttempts(),
 		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.RetainResponse,
 	}
 	if att.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it

@@ -75,6 +75,15 @@ func (t *replicaThrottle) onAttempt(seq uint64, usedSlots int) {
 	}
 }
 
+// endBackoff lets the replica get calls again, up to its limit.
+func (t *replicaThrottle) endBackoff() {
+	t.unavailableSince = time.Time{}
+	t.blockedUntil = time.Time{}
+	t.refusedBlockedUntil = time.Time{}
+	t.refusedSeqs = nil
+	t.hasHeldKey = false
+}
+
 // relaxThrottle handles a non-busy response to an attempt.
 func (q *functionQueue) relaxThrottle(att *attempt) {
 	t := q.throttles[att.Replica]
@@ -82,11 +91,7 @@ func (q *functionQueue) relaxThrottle(att *attempt) {
 		return
 	}
 	_, t.acceptsRefusedCalls = q.refusals[att.Seq]
-	t.unavailableSince = time.Time{}
-	t.blockedUntil = time.Time{}
-	t.refusedBlockedUntil = time.Time{}
-	t.refusedSeqs = nil
-	t.hasHeldKey = false
+	t.endBackoff()
 	t.totalNonBusy++
 	t.consecutiveNonBusy++
 	if t.consecutiveNonBusy < responsesPerLimitIncrease {

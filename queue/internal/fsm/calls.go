@@ -168,9 +168,12 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		target.attempt.sessionID = 0
 		a.setCallState(target, AwaitingCallback)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
-		// A postponed attempt is retried like a failed one, but does not count against the attempt limit.
-		if cmd.Outcome == raftcmd.OutcomePostponed {
+		// Neither a postponed attempt nor an extra one counts against the attempt limit.
+		if cmd.Outcome == raftcmd.OutcomePostponed || target.hasExtraAttempt() {
 			target.attemptCount--
+		}
+		if target.hasExtraAttempt() {
+			target.endExtraAttempt(cmd)
 		}
 		a.dropResponse(target)
 		target.attempt = nil
@@ -215,6 +218,9 @@ func (a *applier) expireCall(cmd raftcmd.Expire) Result {
 func (a *applier) finishCall(c *call, state State) {
 	c.attempt = nil
 	c.nextAttemptAtMs = 0
+	if c.hasExtraAttempt() {
+		c.extras.regularAttemptAtMs = 0
+	}
 	c.finishedAtMs = a.nowMs
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
@@ -346,6 +352,7 @@ func (c *call) toCall() Call {
 		snapshot.ResponseExpiresUnixMs = extras.responseExpiresAtMs
 		snapshot.Body = extras.uploadedBody
 		snapshot.Origin = extras.origin
+		snapshot.RegularAttemptUnixMs = extras.regularAttemptAtMs
 	}
 	if c.state == Delayed {
 		snapshot.NextAttemptUnixMs = c.nextAttemptAtMs

@@ -123,6 +123,8 @@ type callExtras struct {
 
 	origin      *Origin // nil unless a kind owns the call
 	isAbandoned bool    // the attempt in progress is the last; see Entry.AbandonCall
+
+	regularAttemptAtMs int64 // see Call.RegularAttemptUnixMs
 }
 
 // applyCallCommand applies c as part of the log entry that a is applying. handled is false if c is not a
@@ -141,6 +143,8 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 		return a.applyDropUpload(c), true
 	case raftcmd.Cancel:
 		return a.cancelCall(c), true
+	case raftcmd.RetryNow:
+		return a.retryNow(c), true
 	case raftcmd.Expire:
 		return a.expireCall(c), true
 	case raftcmd.Redrive:

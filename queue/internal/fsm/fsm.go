@@ -37,7 +37,7 @@ type Result struct {
 	IsDuplicate bool
 	HasMore     bool       // CollectGarbage, Redrive, Purge: work remains, so propose the command again
 	ID          raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
-	Count       uint64     // Redrive, Purge: the number of calls affected
+	Count       uint64     // Redrive, Purge, RetryNow: the number of calls affected
 }
 
 // Bucket identifies a key space in the store.
@@ -130,6 +130,9 @@ type Call struct {
 
 	OrderingKey uint64 // 0 if the call has none
 	IsBlocked   bool   // Queued or Delayed, while another call holds the ordering key
+
+	// RegularAttemptUnixMs is set if the current or next attempt is an extra one. The call is due then if that fails.
+	RegularAttemptUnixMs int64
 }
 
 // Topic identifies the type of object that a Change describes.
@@ -146,6 +149,8 @@ const (
 	TopicUpload
 	// TopicKind is a change inside a pluggable state machine (a Kind).
 	TopicKind
+	// TopicRetry reports that an operator has made a Delayed call due. Its state stays the same.
+	TopicRetry
 )
 
 // Change notifies the owner of the machine that an object has changed. The leader's dispatcher, which assigns
@@ -154,7 +159,7 @@ const (
 // of a function's last activity is updated.
 type Change struct {
 	Topic         Topic
-	Call          Call  // TopicCall
+	Call          Call  // TopicCall, TopicRetry
 	PreviousState State // TopicCall: the previous state, or 0 for a new call
 	WasBlocked    bool  // TopicCall: the previous Call.IsBlocked, which can change while the state stays the same
 

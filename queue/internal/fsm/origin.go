@@ -172,11 +172,12 @@ func (m *Machine) loadOwnedCalls() error {
 
 // Flags in the state byte of a call's record.
 const (
-	recordHasOrigin      = 0x80 // the origin follows the state byte
-	recordIsAbandoned    = 0x40
-	recordHasOrderingKey = 0x20 // the key follows the state byte and the origin
+	recordHasOrigin       = 0x80 // the origin follows the state byte
+	recordIsAbandoned     = 0x40
+	recordHasOrderingKey  = 0x20 // the key follows the state byte and the origin
+	recordHasExtraAttempt = 0x10 // the time of the regular attempt follows the extras
 
-	recordFlags = recordHasOrigin | recordIsAbandoned | recordHasOrderingKey
+	recordFlags = recordHasOrigin | recordIsAbandoned | recordHasOrderingKey | recordHasExtraAttempt
 )
 
 // RecordHasOrigin reports whether a value of BucketCall names an origin, which older releases cannot read.
@@ -189,6 +190,9 @@ func appendStateAndOrigin(b []byte, c *call) []byte {
 	state := byte(c.state)
 	if c.orderingKey != 0 {
 		state |= recordHasOrderingKey
+	}
+	if c.hasExtraAttempt() {
+		state |= recordHasExtraAttempt
 	}
 	if !c.isOwned() {
 		return append(b, state)

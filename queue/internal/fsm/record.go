@@ -92,6 +92,9 @@ func appendCall(b []byte, c *call) []byte {
 		b = binary.AppendUvarint(b, extras.responseRetentionMs)
 		b = binary.AppendUvarint(b, extras.responseSeq)
 		b = binary.AppendVarint(b, extras.responseExpiresAtMs)
+		if c.hasExtraAttempt() {
+			b = binary.AppendVarint(b, extras.regularAttemptAtMs)
+		}
 		if extras.uploadedBody != nil {
 			b = appendBody(b, extras.uploadedBody) // at least five bytes, so not mistaken for externalMarker either
 		}
@@ -143,6 +146,9 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 		c.extras = &callExtras{
 			expiresAtMs: r.readInt(), responseRetentionMs: r.readUint(), responseSeq: r.readUint(),
 			responseExpiresAtMs: r.readInt(), origin: origin, isAbandoned: stateAndFlags&recordIsAbandoned != 0,
+		}
+		if stateAndFlags&recordHasExtraAttempt != 0 {
+			c.extras.regularAttemptAtMs = r.readInt()
 		}
 		if len(r.buf) > 1 {
 			c.extras.uploadedBody = r.readBody()

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Selection is a filter for unfinished calls.
@@ -13,6 +14,9 @@ type Selection struct {
 	States   []State // empty selects all unfinished states
 	AfterSeq uint64  // only calls with a higher Call.Seq
 	MaxSeq   uint64  // only calls up to this Call.Seq; 0 means no upper bound
+
+	OnlyRetries bool       // only calls that wait for a retry
+	SameKeyAs   raftcmd.ID // unless zero, only calls with this call's function and ordering key
 }
 
 func (s Selection) matches(seq uint64, state State) bool {
@@ -34,12 +38,24 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 			return nil
 		}
 	}
+	var key uint64
+	if s.SameKeyAs != (raftcmd.ID{}) {
+		other, _ := m.Call(s.SameKeyAs)
+		if other.OrderingKey == 0 || (fn != nil && fn.name != other.Function) {
+			return nil
+		}
+		key = other.OrderingKey
+		fn = m.functions[other.Function]
+	}
 	// The backlog holds, in order of acceptance, the queued calls that have not changed since they were
 	// accepted. All other unfinished calls are unordered. A heap keeps the earliest matches among those, with
 	// the latest of them on top.
 	earliestMatches := priority.New(func(a, b *call) bool { return a.seq > b.seq })
 	for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
 		if fn != nil && c.function != fn || !s.matches(c.seq, c.state) {
+			continue
+		}
+		if (s.OnlyRetries && !c.waitsForRetry()) || (key != 0 && c.orderingKey != key) {
 			continue
 		}
 		if earliestMatches.Len() < limit {
@@ -53,11 +69,14 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	for _, c := range earliestMatches.Items() {
 		selected = append(selected, c.toCall())
 	}
-	if remaining := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
+	if remaining := limit; !s.OnlyRetries && (len(s.States) == 0 || slices.Contains(s.States, Queued)) {
 		// The backlog stores calls in a compact form, which identifies the function by a number.
 		for compact, orderingKey := range m.backlog.all() {
 			if remaining == 0 {
 				break
+			}
+			if key != 0 && orderingKey != key {
+				continue
 			}
 			if s.matches(compact.seq, Queued) && (fn == nil || compact.functionNumber == fn.number) {
 				selected = append(selected, m.expandCall(*compact, orderingKey).toCall())

@@ -173,6 +173,10 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 			w.writeString(c.Attributes, MaxAttributesBytes)
 		}
 		w.buf = append(w.buf, c.Response...)
+	case RetryNow:
+		for _, id := range c.IDs {
+			w.writeID(id)
+		}
 	case Cancel:
 		w.writeID(c.ID)
 	case Expire:
@@ -347,6 +351,12 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 			f.Response, r.buf = r.buf, nil
 		}
 		c = f
+	case opRetryNow:
+		var retry RetryNow
+		for range len(r.buf) / len(ID{}) {
+			retry.IDs = append(retry.IDs, r.readID())
+		}
+		c = retry
 	case opCancel:
 		c = Cancel{ID: r.readID()}
 	case opExpire:

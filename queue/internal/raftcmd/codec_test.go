@@ -26,6 +26,7 @@ func sampleCommands() []Command {
 		SetOverride{Function: "a", Replicas: -1, UntilUnixMs: 3},
 		CollectGarbage{FinishedBeforeUnixMs: 1, DeadBeforeUnixMs: 2, MaxFinishedCalls: 3, Limit: 4},
 		SetInstallation{ID: "x"},
+		RetryNow{IDs: []ID{id, {1}}},
 		MarkLost{Key: []byte{7: 1}},
 		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
@@ -114,6 +115,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 		// Opcodes are numbered in the order they were introduced. Each case compares with the last opcode of
 		// version want-1.
 		switch op := c.opcode(); {
+		case op > opKindCommandVersion9:
+			want = 10
 		case op > opFinishWithExcerpt:
 			want = 9
 		case op > opFinishWithAttributes:

@@ -192,6 +192,10 @@ type DeadLetterSelector struct {
 	Limit          uint32 // bounds the work, in store operations (about one per call); 0 means no limit
 }
 
+// RetryNow gives an extra attempt, which is due at once, to those of the calls that wait for a retry. The others are
+// skipped. The command requires VersionWithRetryNow.
+type RetryNow struct{ IDs []ID }
+
 // Cancel cancels a Queued or Delayed call. Any other state is a conflict.
 type Cancel struct{ ID ID }
 

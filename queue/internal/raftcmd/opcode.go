@@ -6,7 +6,7 @@ package raftcmd
 // An entry is written in the oldest version that supports all of its commands, so nodes of two releases
 // interoperate until a new feature is used. A node that reads a newer version stops before it applies
 // anything.
-const Version = 9
+const Version = 10
 
 // VersionWithCaller is the first version in which an Accept, the command that enqueues a call, says who made
 // the call: Accept.Caller identifies the client, and Accept.External marks an external client without an API
@@ -31,10 +31,13 @@ const Version8 = 8
 // VersionWithOrdering is the first version that supports Accept.OrderingKey and KindCommand.NeedsVersion9.
 const VersionWithOrdering = 9
 
+// VersionWithRetryNow is the first version that supports RetryNow.
+const VersionWithRetryNow = 10
+
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
 	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
-	6: opRewindClock, 7: opFinishWithAttributes, 8: opFinishWithExcerpt, 9: opKindCommandVersion9,
+	6: opRewindClock, 7: opFinishWithAttributes, 8: opFinishWithExcerpt, 9: opKindCommandVersion9, 10: opRetryNow,
 }
 
 // opcode identifies the type and layout of an encoded command.
@@ -99,6 +102,10 @@ const (
 
 	opAcceptWithOrderingKey // like opAcceptWithCaller, with flagOrderingKey
 	opKindCommandVersion9   // like opKindCommand
+
+	// Added in version 10.
+
+	opRetryNow
 )
 
 func (a Accept) opcode() opcode {
@@ -157,6 +164,7 @@ func (DropUpload) opcode() opcode      { return opDropUpload }
 func (Redrive) opcode() opcode         { return opRedrive }
 func (MarkLost) opcode() opcode        { return opMarkLost }
 func (Purge) opcode() opcode           { return opPurge }
+func (RetryNow) opcode() opcode        { return opRetryNow }
 func (Cancel) opcode() opcode          { return opCancel }
 func (OpenSession) opcode() opcode     { return opOpenSession }
 func (EndSession) opcode() opcode      { return opEndSession }

@@ -377,8 +377,7 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// fileVersionWithOrdering is the newest file version that this release knows.
-	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithOrdering+1) })
+	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, newestFileVersion+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
 	}

@@ -21,7 +21,7 @@ func TestEachFormatHasCompatibilityFixture(t *testing.T) {
 	}
 	// A format is the newest version of the Raft commands and of the state file. Each line of formats.txt
 	// reads "FORMAT after COMMIT", where COMMIT is the last commit that wrote the previous format.
-	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, fileVersionWithOrdering)
+	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, newestFileVersion)
 	newestListedFormat := ""
 	for line := range strings.Lines(string(list)) {
 		format, commit, found := strings.Cut(strings.TrimSpace(line), " after ")

@@ -199,6 +199,13 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 			return err
 		}
 	}
+	hasExtraAttempt := func(item seqValue) bool { return fsm.RecordHasExtraAttempt(item.value) }
+	if bucket == fsm.BucketCall && slices.ContainsFunc(seqValues, hasExtraAttempt) {
+		err = raiseVersion(w.tx, fileVersionWithExtraAttempts)
+		if err != nil {
+			return err
+		}
+	}
 	if bucket == fsm.BucketMeta && namedValues[fsm.MetaKeyOrdering] != nil {
 		err = raiseVersion(w.tx, fileVersionWithOrdering)
 		if err != nil {

@@ -41,8 +41,13 @@ const fileVersionWithKinds = 5
 // only with the first such record.
 const fileVersionWithOrigins = 6
 
-// fileVersionWithOrdering is the version of a file that has contained an ordering key. It is the newest version.
+// fileVersionWithOrdering is the version of a file that has contained an ordering key.
 const fileVersionWithOrdering = 7
+
+// fileVersionWithExtraAttempts is the version of a file that has contained a call with an extra attempt.
+const fileVersionWithExtraAttempts = 8
+
+const newestFileVersion = fileVersionWithExtraAttempts
 
 // metaChecksumID stands in for the bucket number, which every checksum covers, for values in bucketMeta.
 const metaChecksumID fsm.Bucket = 255
@@ -65,8 +70,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 		if err != nil {
 			return err
 		}
-		if version > fileVersionWithOrdering {
-			return fmt.Errorf("version %d, but this program supports %d: %w", version, fileVersionWithOrdering, ErrNewerVersion)
+		if version > newestFileVersion {
+			return fmt.Errorf("version %d, but this program supports %d: %w", version, newestFileVersion, ErrNewerVersion)
 		}
 		if err := checkBuckets(tx); err != nil {
 			return err
