@@ -120,6 +120,8 @@ type Dispatcher interface {
 	Demand() (*wire.DemandReport, error)
 	// BlockedKeys returns a few ordering keys of each function for which calls wait.
 	BlockedKeys() []dispatch.BlockedKey
+	// FailedResponse returns the beginning of the last response to a call that is being retried, or nil.
+	FailedResponse(id raftcmd.ID) *wire.StoredAnswer
 	// IsIdle reports whether this node is the leader and no function has unfinished calls.
 	IsIdle() bool
 	// TryReserveDirectGrant reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
