@@ -72,11 +72,26 @@ func testBlockedKey(async harness.AsyncClient, operator harness.HostClient, cli 
 	operator.Await(200, "GET /explain/shop", "OrderingKeys")
 	cli.Run("ls", 0, `shop has a blocked ordering key, "order-42".`)
 	cli.Run("doctor", 1, "slimfaas calls "+holder+" --cancel")
+	cli.Run("doctor", 1, "slimfaas calls shop --retry")
+	cli.Run("doctor", 1, `skips "POST /work" permanently`)
+	external.Expect(404, "POST /async-calls/retry?id="+holder)
 	awaitOutput(t, cli, "explain shop", `"order-42": 1 waiting behind call `+holder)
 	cli.Run("calls shop", 0, "waits for its ordering key")
 	cli.Run("calls "+blocked, 0, "Call "+holder+" holds")
 	cli.Run("calls "+holder+" --cancel", 0, "cancelled")
 	async.WaitForFinalState(blocked, "Succeeded")
+
+	for _, key := range []string{"by-id", "by-function"} {
+		id := async.Submit("shop", key, "&first=500", nil)
+		operator.Await(200, "GET /async-calls?state=Retrying", id)
+		target := map[string]string{"by-id": id, "by-function": "shop"}[key]
+		cli.Run("calls "+target+" --retry", 0, "due now")
+		async.WaitForFinalState(id, "Succeeded")
+	}
+	cli.Run("calls shop --retry", 0, "no call of shop")
+	cli.Run("calls "+holder+" --retry", 1, "")
+	cli.Run("calls nobody --retry", 1, "")
+	cli.Run("calls shop --retry --cancel", 2, "")
 }
 
 func testOrderingKeyHeaders(t *testing.T, operator harness.HostClient) {

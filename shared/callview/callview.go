@@ -49,7 +49,7 @@ type Line struct {
 	Path    string `json:"Path"`
 	Size    uint64 `json:"Size"`    // size of the request in bytes, including its header
 	Replica string `json:"Replica"` // the replica that is processing the call, if any
-	// LastResponse is the beginning of a dead letter's last response.
+	// LastResponse is the beginning of the last response to a dead letter, or to a call that is being retried.
 	LastResponse string `json:"LastResponse,omitempty"`
 	// OrderingKey is empty if the request is no longer stored. BlockedBy is the ID of the call that holds the key.
 	OrderingKey string `json:"OrderingKey,omitempty"`

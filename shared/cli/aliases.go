@@ -47,7 +47,7 @@ func (cs commandSet) getCommand() *cobra.Command {
 		rename(cs.listCommand(), "functions [FUNCTION]", `List functions (same as "ls")`, "get functions", "function", "fn"),
 		rename(cs.jobsCommand(), "jobs [JOB]", "List jobs, or the runs of a job", "get jobs", "job"),
 		hideFlags(rename(cs.callsCommand(), "calls [FUNCTION | ID]", "List pending async calls", "get calls", "call"),
-			"cancel"),
+			"cancel", "retry"),
 		rename(cs.listDeadLettersCommand(), "dead-letters [FUNCTION]", "List dead letters", "get dead-letters",
 			"dead-letter"),
 		rename(cs.listStreamsCommand(), "streams [STREAM]", "List streams and their subscribers", "get streams", "stream"),
@@ -76,14 +76,15 @@ func (cs commandSet) functionsCommand() *cobra.Command {
 
 // callsNoun returns the `calls` command with the subcommands ls and rm.
 func (cs commandSet) callsNoun() *cobra.Command {
-	list := hideFlags(rename(cs.callsCommand(), "ls [FUNCTION]", "List pending async calls", "calls ls api"), "cancel")
+	list := hideFlags(rename(cs.callsCommand(), "ls [FUNCTION]", "List pending async calls", "calls ls api"),
+		"cancel", "retry")
 	remove := hideFlags(rename(cs.callsCommand(), "rm (ID | FUNCTION --all)",
 		"Cancel an async call, or all calls of a function that have not started",
-		"calls rm ID\n  slimfaas calls rm api --all"), "cancel", "wait", "state", "limit")
+		"calls rm ID\n  slimfaas calls rm api --all"), "cancel", "retry", "wait", "state", "limit")
 	all := remove.Flags().Bool("all", false, "cancel all calls of the function that have not started")
 	runCalls := remove.RunE
 	remove.RunE = func(c *cobra.Command, args []string) error {
-		if len(args) == 0 || *all == uuidPattern.MatchString(args[0]) {
+		if len(args) == 0 || *all == callIDPattern.MatchString(args[0]) {
 			return program.UsageErrorf("specify either a call ID, or a function and --all")
 		}
 		_ = c.Flags().Set("cancel", "true") // cannot fail: the command defines the flag

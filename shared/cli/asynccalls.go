@@ -23,6 +23,9 @@ import (
 // an argument is an ID or a name.
 var uuidPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
+// callIDPattern also matches the form in which a function sees the ID of a stream message's call.
+var callIDPattern = regexp.MustCompile(uuidPattern.String() + `|^stream_[0-9a-fA-F]{32}$`)
+
 // maxLongPoll is the longest time for which an edge delays its response to a request with a wait parameter.
 const maxLongPoll = time.Minute
 
@@ -43,7 +46,7 @@ type asyncCall struct {
 	Path   string `json:"Path"`
 	// Stream is set if the call delivers a stream message.
 	Stream string `json:"Stream"`
-	// LastResponse is set only for dead letters, on the routes for operators.
+	// LastResponse is set only on the routes for operators.
 	LastResponse string `json:"LastResponse"`
 	// OrderingKey and BlockedBy, the ID of the call that holds the key, are set only on the routes for operators.
 	WaitsForOrderingKey bool   `json:"WaitsForOrderingKey"`
@@ -159,36 +162,47 @@ func addLimitFlag(c *cobra.Command) *int {
 	return c.Flags().Int("limit", 100, "maximum number of calls to list, up to 1000")
 }
 
-// callsCommand returns the `calls` command, which lists, awaits or cancels async calls.
+// callsCommand returns the `calls` command, which lists, awaits, retries or cancels async calls.
 func (cs commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "calls [FUNCTION | ID]",
 		Short: "List pending async calls, or inspect or cancel one",
 		Long: `List the async calls that are queued, running or waiting for a retry.
 
-With an ID, show the status of that call. Calls that failed permanently are listed by "slimfaas dead-letters ls".`,
+With an ID, show the status of that call. Calls that failed permanently are listed by "slimfaas dead-letters ls".
+
+--retry gives calls that wait for a retry an extra attempt now. If that fails, they keep their remaining retries.`,
 		Example: `  slimfaas calls                      # all pending calls
-  slimfaas calls api --state waiting  # calls that wait for a retry
+  slimfaas calls api --state waiting  # calls that are delayed or wait for a retry
+  slimfaas calls api --retry          # after a fix, retry the waiting calls now
   slimfaas calls ID --wait            # wait for the result of one call
   slimfaas calls api --cancel         # cancel the calls that have not started`,
 		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "",
-		"only calls in this state: queued, running, or waiting (delayed or due for a retry)")
+		"only calls in this state: queued, running, retrying, or waiting (delayed or retrying)")
 	limit := addLimitFlag(c)
 	wait := c.Flags().Bool("wait", false, "wait until the call with this ID has finished")
 	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all of the function's calls that are not running")
+	retry := c.Flags().Bool("retry", false, "retry the call now, or all of the function's calls that wait for a retry")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		isID := len(args) == 1 && uuidPattern.MatchString(args[0])
+		isID := len(args) == 1 && callIDPattern.MatchString(args[0])
 		switch {
 		case *wait && !isID:
 			return program.UsageErrorf("--wait requires a call ID, which `slimfaas call --async` prints")
+		case *retry && len(args) == 0:
+			return program.UsageErrorf("--retry requires a function name or a call ID")
+		case *retry && (*cancel || *wait || *state != "" || c.Flags().Changed("limit")):
+			return program.UsageErrorf("--retry cannot be combined with --cancel, --wait, --state or --limit")
 		case *cancel && len(args) == 0:
 			return program.UsageErrorf("--cancel requires a function name or a call ID")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+			if *retry {
+				return e.retryCalls(ctx, c, args[0], isID, *asJSON)
+			}
 			if isID {
 				return e.showOrCancelCall(ctx, c, args[0], *wait, *cancel, *asJSON)
 			}
@@ -265,7 +279,7 @@ func (e *Edge) cancelCalls(
 // showOrCancelCall cancels the call with the given ID or prints its status, optionally after waiting for it
 // to finish.
 func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
-	errNoSuchCall := fmt.Errorf("call %s not found; its status may have expired", id)
+	errNoSuchCall := callNotFoundError(id)
 	if cancel {
 		err := e.DoJSON(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
 		if isNotFound(err) {
@@ -296,7 +310,8 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 	if err := printCalls(c, append(append([]byte{'['}, resp...), ']'), header, 0, ""); err != nil {
 		return err
 	}
-	if call.State == "Dead" || call.WaitsForOrderingKey {
+	isRetrying := call.FinishedAt == nil && call.LastStatus != nil
+	if call.State == "Dead" || isRetrying || call.WaitsForOrderingKey {
 		_ = e.DoJSON(ctx, http.MethodGet, "/async-calls/"+id+"/details", nil, &call) // fails unless the user is an operator
 	}
 	if call.BlockedBy != "" {

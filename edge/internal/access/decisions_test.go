@@ -118,6 +118,7 @@ var rows = []row{
 	{title: "Use a route that is not implemented", requests: "/status-data-stream"},
 	{title: "Use the operator routes", requests: "/async-calls, /async-calls/a/details, /explain/shop, /explain/job/a, " +
 		"/logs/shop, /job/a/b/logs, /scale/shop, /restart/shop, /pause/shop, /keep-awake, /cluster, /dead-letters, " +
+		"/async-calls/retry, " +
 		"/dead-letters/shop, /activity/shop, /workers, /workers/a, /history, /savings, /debug/a, /live, /data, " +
 		"/hosts, /hosts/a, /names/a"},
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -18,8 +19,9 @@ func checkBlockedKey(f *Function, _ time.Time) (Issue, bool) {
 			Kind: KeyBlocked, Severity: Warning,
 			Text:   fmt.Sprintf("%s has a blocked ordering key, %q.", f.Name, holder.GetOrderingKey()),
 			Reason: formatDetail("Later calls with this key wait for ", DescribeKeyHolder(holder)),
-			Remedy: fmt.Sprintf("Find the cause with `slimfaas logs %s`. To give up the call and free the key, run "+
-				"`slimfaas calls %s --cancel` between two attempts.", f.Name, idOf(holder)),
+			Remedy: fmt.Sprintf("Find the cause with `slimfaas calls %[2]s`. After fixing it, retry the waiting calls "+
+				"with `slimfaas calls %[1]s --retry`. `slimfaas calls %[2]s --cancel` also frees the key, but it skips %[3]s "+
+				"permanently, and the later calls run without it.", f.Name, idOf(holder), describeRequest(key)),
 		}
 		if !key.GetStuck() { // the holder may change all the time
 			issue.Reason = "The messages of one key are delivered one at a time."
@@ -30,9 +32,31 @@ func checkBlockedKey(f *Function, _ time.Time) (Issue, bool) {
 			issue.Reason += fmt.Sprintf(" Its subscription to %s has reached the limit of blocked messages, so "+
 				"messages with other keys wait too.", holder.GetStream())
 		}
+		issue.Reason += describeOtherStuckKeys(f.BlockedKeys, key)
 		return issue, true
 	}
 	return Issue{}, false
+}
+
+func describeOtherStuckKeys(keys []*wire.BlockedKey, named *wire.BlockedKey) string {
+	var names []string
+	for _, key := range keys {
+		if key != named && key.GetStuck() {
+			names = append(names, strconv.Quote(key.GetHolder().GetOrderingKey()))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " Other blocked keys include " + joinNames(names) + "."
+}
+
+// describeRequest returns the method and path of a key's holder. An older queue does not send them.
+func describeRequest(key *wire.BlockedKey) string {
+	if request := key.HolderRequest(); request != "" {
+		return fmt.Sprintf("%.100q", request)
+	}
+	return "that call"
 }
 
 // DescribeKeyHolder names the call that holds an ordering key, and says why it has not finished.

@@ -44,11 +44,14 @@ func checkStalledQueue(f *Function, now time.Time) (Issue, bool) {
 func (f *Function) describeStall(duration time.Duration) Issue {
 	var cause string
 	remedy := fmt.Sprintf("Run `slimfaas calls %s` to see the last result of each call. %s", f.Name, f.logsHint())
+	retryHint := fmt.Sprintf(" After fixing the cause, retry the calls with `slimfaas calls %s --retry`.", f.Name)
 	switch f.Stall.Cause {
 	case wire.StallBusy: // the last error has a delay that keeps changing
 		cause = " The function responds that it is busy, with a status such as 429 or 503."
+		remedy += retryHint
 	case wire.StallFailing:
 		cause = " The attempts fail." + formatDetail(" Last result: ", f.Stall.LastError)
+		remedy += retryHint
 	case wire.StallUnreachable:
 		cause = " The calls cannot be sent to a replica." + formatDetail(" Last result: ", f.Stall.LastError)
 		remedy = f.startHint()

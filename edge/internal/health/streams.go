@@ -68,8 +68,9 @@ func describeFullStream(s StreamProblem) Issue {
 		Kind: StreamFull, Severity: Warning, Function: s.Function,
 		Text:   fmt.Sprintf("Publishers get 429, because %s lags behind the stream %s.", s.Function, s.Stream),
 		Reason: "Streams are full of unprocessed messages, and this one has the largest backlog.",
-		Remedy: fmt.Sprintf("See the lag with `slimfaas streams`. Resume or fix the function, drop all its waiting calls "+
-			"with `slimfaas calls %s --cancel`, or increase %s.", s.Function, s.Limit),
+		Remedy: fmt.Sprintf("See the lag with `slimfaas streams`. Resume or fix the function, and run "+
+			"`slimfaas calls %[1]s --retry`, or increase %[2]s. `slimfaas calls %[1]s --cancel` skips all its waiting "+
+			"calls and messages permanently.", s.Function, s.Limit),
 	}
 }
 

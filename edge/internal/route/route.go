@@ -34,6 +34,7 @@ const (
 	AsyncResult
 	AsyncDetails
 	AsyncCalls
+	AsyncRetry
 	Explain
 	Scale
 	Restart
@@ -149,6 +150,8 @@ var patterns = []pattern{
 		suffix: "result", methods: getOnly, action: access.FindCall},
 	{family: AsyncDetails, metricsLabel: "/async-calls/{elementId}/details", literal: "async-calls", params: 1,
 		suffix: "details", methods: getOnly, action: access.Operate},
+	{family: AsyncRetry, metricsLabel: "/async-calls/retry", literal: "async-calls", second: "retry",
+		methods: []string{"POST"}, action: access.Operate, servedByQueue: true},
 	{family: AsyncCall, metricsLabel: "/async-calls/{elementId}", literal: "async-calls", params: 1,
 		methods: []string{"GET", "DELETE"}, action: access.FindCall},
 	{family: AsyncCalls, metricsLabel: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},

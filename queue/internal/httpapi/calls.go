@@ -37,6 +37,7 @@ type Page struct {
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
+	RetryNow(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 	ListDeadLetters(ctx context.Context, function string, page Page) ([]*wire.Call, error)
 	RedriveDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
@@ -47,6 +48,7 @@ type CallStore interface {
 // report its result.
 var statesByName = map[string][]fsm.State{
 	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.AwaitingCallback}, "waiting": {fsm.Delayed},
+	"retrying": {fsm.Delayed},
 }
 
 func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
@@ -56,9 +58,10 @@ func (r request) parseSelection() (fsm.Selection, Page, error) {
 	states, isKnownState := statesByName[r.stateParam()]
 	page, err := r.parsePage()
 	if !isKnownState {
-		err = badRequest("The state parameter must be Queued, Running, Waiting, or Dead (a function's dead letters).")
+		err = badRequest(
+			"The state parameter must be Queued, Running, Waiting, Retrying, or Dead (a function's dead letters).")
 	}
-	return fsm.Selection{Function: r.function, States: states}, page, err
+	return fsm.Selection{Function: r.function, States: states, OnlyRetries: r.stateParam() == "retrying"}, page, err
 }
 
 func (r request) listCalls(ctx context.Context) (any, error) {
@@ -66,6 +69,10 @@ func (r request) listCalls(ctx context.Context) (any, error) {
 		return r.listDeadLetters(ctx)
 	}
 	selection, page, err := r.parseSelection()
+	if err != nil {
+		return nil, err
+	}
+	selection.SameKeyAs, err = r.id("sameKeyAs")
 	if err != nil {
 		return nil, err
 	}
@@ -79,6 +86,8 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 		return nil, err
 	case r.function == "":
 		return nil, badRequest("The function parameter is required: DELETE /async-calls?function=name.")
+	case r.query.Has("sameKeyAs"): // ignoring it would cancel the calls of all keys
+		return nil, badRequest("The sameKeyAs parameter applies only to lists. Cancel those calls one by one.")
 	case r.stateParam() == "running":
 		return nil, badRequest("Running calls cannot be cancelled. Set state to Queued or Waiting, or omit it for both.")
 	}

@@ -73,6 +73,7 @@ type route struct {
 var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
 	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
+	"POST /async-calls/retry":       {request.retryCalls, struct{ Retried uint64 }{}},
 	"GET /data":                     {request.summarizeData, data.Summary{}},
 	"GET /dead-letters":             {request.countDeadLetters, []callview.DeadLetterCount{}},
 	"GET /dead-letters/{}":          {request.listDeadLetters, []callview.Line{}},

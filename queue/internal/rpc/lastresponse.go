@@ -14,8 +14,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// loadLastResponse returns the beginning of a dead letter's last response, or "" if none is stored.
+// loadLastResponse returns the beginning of the last response to a dead letter or to a call that is being retried, or
+// "" if none is kept.
 func (s *Server) loadLastResponse(c fsm.Call) (text string, bytesRead int) {
+	if c.FinishedUnixMs == 0 && c.LastStatus != 0 {
+		return excerptText(s.config.Dispatcher.FailedResponse(c.ID)), 0
+	}
 	if c.State != fsm.Dead || c.ResponseSeq == 0 {
 		return "", 0
 	}

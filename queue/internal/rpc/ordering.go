@@ -1,10 +1,13 @@
 package rpc
 
 import (
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -44,6 +47,17 @@ func orderingKeyText(c fsm.Call, request []byte) string {
 	return stored.OrderingKey()
 }
 
+// methodAndPath reduces the beginning of a stored request to a whole one that names it, without query or headers.
+func methodAndPath(beginning []byte) []byte {
+	method, target := callview.ParseRequestPrefix(beginning)
+	path, _, _ := strings.Cut(target, "?")
+	encoded, err := proto.Marshal(&wire.StoredRequest{Method: method, Path: path})
+	if err != nil { // the path was cut within a character
+		return nil
+	}
+	return encoded
+}
+
 // addBlockedKeys names ordering keys for which calls wait in demands, which is indexed by public name.
 func (s *Server) addBlockedKeys(demands map[string]*wire.FunctionDemand) {
 	keys := s.config.Dispatcher.BlockedKeys()
@@ -52,7 +66,8 @@ func (s *Server) addBlockedKeys(demands map[string]*wire.FunctionDemand) {
 		holders[i] = keys[i].Holder
 	}
 	for i, holder := range s.toWireCallsWithPreview(holders) {
-		holder.Beginning = nil
+		holder.Beginning = methodAndPath(holder.GetBeginning())
+		holder.LastResponse = ""
 		if d := demands[holder.GetFunction()]; d != nil {
 			d.BlockedKeys = append(d.BlockedKeys, &wire.BlockedKey{
 				Holder: holder, Blocked: uint64(keys[i].Blocked), Stuck: keys[i].IsStuck, FillsWindow: keys[i].FillsWindow,

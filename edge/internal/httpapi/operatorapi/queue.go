@@ -45,6 +45,9 @@ const queueMutationTimeout = 60 * time.Second
 
 func (q QueueRoutes) forwardToQueue(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 	path, functionName := "/"+info.Family.FirstSegment(), info.Name
+	if info.Family == route.AsyncRetry {
+		path = info.Family.PathTemplate()
+	}
 	if functionName != "" {
 		// The queue expects the route's pattern, with "{}" in place of the function's name.
 		path += "/{}" + strings.TrimSuffix(info.Subpath, "/")
