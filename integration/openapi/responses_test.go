@@ -123,6 +123,8 @@ func (s *stack) exerciseDeadLetters() {
 	s.expectText(id, "GET /dead-letters/failing?limit=10")
 	s.expectText(`"failing"`, "GET /dead-letters")
 	s.expect(400, "GET /dead-letters/failing?limit=0")
+	s.expect(409, "POST /async-calls/retry?id="+id)
+	s.expect(200, "POST /async-calls/retry?function=failing")
 	s.expect(200, "POST /dead-letters/failing/redrive?id="+id)
 	s.expect(200, "DELETE /dead-letters/failing")
 	s.submit("failing/status/500") // leaves a health issue for the overview

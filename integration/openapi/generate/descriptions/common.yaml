@@ -120,13 +120,17 @@ parameters:
   stateFilter:
     name: state
     in: query
-    enum: [Queued, Running, Waiting, Dead]
-    text: Selects calls by state. `Dead` requires `function`. The default is all unfinished calls.
+    enum: [Queued, Running, Waiting, Retrying, Dead]
+    text: >-
+      Selects calls by state. `Retrying` selects the `Waiting` calls that have had an attempt, and `Dead` requires
+      `function`. The default is all unfinished calls.
+  sameKeyAs: {in: query, text: Selects the unfinished calls that share the ordering key of the call with this ID.}
+  callToRetry: {name: id, in: query, text: The ID of one call.}
   stateToCancel:
     name: state
     in: query
-    enum: [Queued, Waiting]
-    text: Selects calls by state. The default is both states.
+    enum: [Queued, Waiting, Retrying]
+    text: Selects calls by state. The default is all that are not running.
   callLimit: {name: limit, in: query, type: integer, text: "The page size, from 1 to 1000. The default is 100."}
   cancelLimit:
     {name: limit, in: query, type: integer, text: "Cancels at most this many calls (1 to 1000) instead of all."}

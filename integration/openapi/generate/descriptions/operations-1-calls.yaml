@@ -119,7 +119,7 @@ sections:
     id: listCalls
     summary: List calls
     text: Lists unfinished calls, oldest first. With `state=Dead`, it lists a function's dead letters, newest first.
-    parameters: [functionFilter, stateFilter, callLimit, afterCall]
+    parameters: [functionFilter, stateFilter, sameKeyAs, callLimit, afterCall]
     responses:
       200: {text: One page of calls., json: "[]CallSummary"}
     problems: [bad-request, unavailable]
@@ -133,6 +133,18 @@ sections:
     responses:
       200: {text: The calls are cancelled., json: CancelResult}
     problems: [bad-request, unavailable, outcome-unknown]
+  - route: POST /async-calls/retry
+    id: retryCalls
+    summary: Retry waiting calls now
+    text: >-
+      Gives an extra attempt to one call that waits for a retry, or to all such calls of a function. Set either `id` or
+      `function`. Ordering keys and the delays that callers asked for still apply.
+    parameters: [callToRetry, functionFilter]
+    responses:
+      200: {text: The calls are due., json: RetryResult}
+    problems: [bad-request, conflict, unavailable, outcome-unknown]
+    example: |
+      curl -X POST 'http://127.0.0.1:30021/async-calls/retry?function=shop'
   - route: GET /dead-letters
     id: countDeadLetters
     summary: Count dead letters

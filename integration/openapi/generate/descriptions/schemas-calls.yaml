@@ -56,7 +56,7 @@ schemas:
       Replica: The replica that is processing the call, if any.
       OrderingKey: The call's `SlimFaas-Ordering-Key`, while its request is stored.
       BlockedBy: The ID of the call that holds the ordering key for which this call waits.
-      LastResponse: For a dead letter, the first KiB of the response to its last attempt, as text. Absent without a body.
+      LastResponse: The first KiB of the last response to a dead letter or a call that is being retried, if it is kept.
   CallDetails:
     go: edge/internal/httpapi/operatorapi.callDetails
     text: An async call with its request, response and attempts.
@@ -98,6 +98,10 @@ schemas:
     go: struct { Redriven uint64 }
     text: The result of retrying dead letters.
     fields: {Redriven: The number of calls that were queued again.}
+  RetryResult:
+    go: struct { Retried uint64 }
+    text: The result of retrying waiting calls.
+    fields: {Retried: The number of calls that are now due.}
   DeadLetterCount:
     go: shared/callview.DeadLetterCount
     text: The number of dead letters of one function.
