@@ -30,7 +30,7 @@ var dashboardViews = []struct{ name, urlFragment, jsIsRendered string }{
 		"#f=crashing", "document.querySelector('section')?.innerText.includes('Next: ')"},
 	{"a function with failed calls", "#f=busy", jsPageContains("Redrive all")},
 	{"one call", "#f=busy",
-		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
+		"document.querySelector('article .steps') !== null || (document.querySelector('.async .id a')?.click(), false)"},
 	{"a job", "#job=prints", "document.querySelector('.jobs .log') !== null"},
 	{"the metrics", "#tab=metrics", "document.querySelector('.large .plot') !== null"},
 	{"the data", "#tab=data",

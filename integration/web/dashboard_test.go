@@ -276,7 +276,7 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("the subscriptions of busy are shown",
 		"document.querySelector('section').innerText.includes("+jsString("Subscribed to "+xssPayload)+")")
 	p.waitFor("a call opens",
-		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)")
+		"document.querySelector('article .steps') !== null || (document.querySelector('.async .id a')?.click(), false)")
 	for _, part := range []string{"X-Odd: " + xssPayload, "\n\n" + xssPayload} {
 		p.waitFor("its header and its body are there",
 			"document.querySelector('article pre').innerText.includes("+jsString(part)+")")

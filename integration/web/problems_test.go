@@ -42,7 +42,7 @@ func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
 	for _, problem := range []struct{ function, hint, selector, cause string }{
 		{"calm", "kept awake by 1 open stream", ".lead", "SlimFaas/StreamIdleTimeout"},
 		{"crashing", "Crashing", ".log", xssPayload},
-		{"busy", "dead letter", ".async li", "/status/404"},
+		{"busy", "dead letter", ".async td", "/status/404"},
 		{"typo", "SlimFaas/ReplicaMin", ".warnings", "did you mean SlimFaas/ReplicasMin?"},
 		{"wrongport", "not on port", ".lead", "SlimFaas/Port"},
 	} {
@@ -50,7 +50,8 @@ func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
 		page.waitFor(problem.function+" opens", jsRow(problem.function)+".querySelector('a').click(), true")
 		page.waitFor("the cause is shown for "+problem.function, fmt.Sprintf(
 			"[...document.querySelectorAll('section[aria-label=%s] %s')].some((e) => e.innerText.includes(%s) && "+
-				"e.getBoundingClientRect().top - e.closest('tbody').getBoundingClientRect().top < innerHeight - 100)",
+				"e.getBoundingClientRect().top - e.closest('.functions > tbody').getBoundingClientRect().top < "+
+				"innerHeight - 100)",
 			problem.function, problem.selector, jsString(problem.cause)))
 		page.saveForReview("problem " + problem.function)
 	}

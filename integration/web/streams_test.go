@@ -57,7 +57,8 @@ func TestDashboardShowsStreams(t *testing.T) {
 
 	page.waitFor("a subscriber opens",
 		"[...document.querySelectorAll('.subscribers a')].find((a) => a.textContent === 'billing').click(), true")
-	page.waitFor("its dead letter names the stream", jsPageContains("POST /status/400 from stream orders: status 400"))
-	page.waitFor("the dead letter opens", "document.querySelector('.async .lines a').click(), true")
+	page.waitFor("its dead letter names the stream",
+		`/POST .status.400\s+from stream orders[^]*status 400/.test(document.querySelector('.async').innerText)`)
+	page.waitFor("the dead letter opens", "document.querySelector('.async .id a').click(), true")
 	page.waitFor("its details name the stream", jsPageContains("Read from stream orders"))
 }

@@ -29,7 +29,7 @@ var attackPage string
 var (
 	operatorRequests = []string{
 		"GET /cluster", "GET /explain/closed", "PUT /scale/closed", "GET /dead-letters/closed",
-		"POST /dead-letters/closed/redrive",
+		"POST /dead-letters/closed/redrive", "POST /async-calls/retry?function=closed",
 		"DELETE /dead-letters/closed", "GET /async-calls", "DELETE /async-calls", "GET /live", "GET /activity/closed",
 	}
 	privateRequests = []string{

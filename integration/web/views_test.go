@@ -152,10 +152,10 @@ func testPostponedCalls(t *testing.T, c *cluster.Cluster, page tab) {
 func testDeadLetterResponse(t *testing.T, c *cluster.Cluster, page tab) {
 	const response = "the code must be 200–599"
 	postAccepted(t, c, "/async-function/billing/status/none", "{}")
-	page.waitFor("the list has the response", jsPageContains("Response: "+response))
-	page.waitFor("the call opens", "document.querySelector('.async .lines a').click(), true")
+	page.waitFor("the list has the response", jsPageContains(response))
+	page.waitFor("the call opens", "document.querySelector('.async .id a').click(), true")
 	page.waitFor("its details have it too", "document.querySelector('.call').innerText.includes("+jsString(response)+")")
-	page.waitFor("it is in view", "document.querySelector('.async').scrollIntoView(), true")
+	page.waitFor("it is in view", "document.querySelector('.call').scrollIntoView(), true")
 	page.checkAccessibility("a dead letter")
 }
 
@@ -164,12 +164,13 @@ func testBlockedKey(t *testing.T, c *cluster.Cluster, page tab) {
 		postAccepted(t, c, "/async-function/shipping/status/"+status, "", "SlimFaas-Ordering-Key", "order-42")
 	}
 	page.waitFor("the row counts the blocked call", jsRowContains("shipping", "1 waiting for an ordering key"))
-	page.waitFor("the calls name the key", jsPageContains("Waiting for the ordering key order-42")+" && "+
-		jsPageContains("status 500")+" && "+jsPageContains("holds the ordering key order-42"))
+	page.waitFor("the calls name the key", jsCallColumn("key", "order-42,order-42")+" && "+
+		jsCallColumn("phase", "Retrying,Blocked")+" && "+jsPageContains("status 500"))
 	page.waitFor("the rate limit is shown", `/Async rate limit\s+100.1m/.test(document.body.innerText)`)
+	page.waitFor("the calls are in view", "document.querySelector('.async').scrollIntoView({block: 'center'}), true")
 	page.checkAccessibility("a blocked key")
-	page.waitFor("the blocked call opens", "[...document.querySelectorAll('.async li')]"+
-		".find((li) => li.innerText.includes('Waiting for')).querySelector('a').click(), true")
+	page.waitFor("the blocked call opens", "[...document.querySelectorAll('.async tr')]"+
+		".find((tr) => tr.innerText.includes('Blocked')).querySelector('a').click(), true")
 	page.waitFor("it links to the call before it", "document.querySelector('.steps a').click(), true")
 	page.waitFor("that call is shown", "document.querySelector('.steps').innerText.includes('/status/500')")
 }

@@ -10,10 +10,11 @@ import { Filters, Table, afterPaint, filterAndSort, numericColumns, pageSize } f
 // The components that are loaded after the first render. Until then, they render nothing.
 const nothing = () => null;
 const parts = {
-  BulkActions: nothing, Data: nothing, FunctionDetails: nothing, Jobs: nothing, Metrics: nothing, Streams: nothing,
+  BulkActions: nothing, Calls: nothing, Data: nothing, FunctionDetails: nothing, Jobs: nothing, Metrics: nothing,
+  Streams: nothing,
 };
 
-const tabs = { "": "Overview", metrics: "Metrics", jobs: "Jobs", data: "Data", streams: "Streams" };
+const tabs = { "": "Overview", calls: "Calls", metrics: "Metrics", jobs: "Jobs", data: "Data", streams: "Streams" };
 const sparklineMinutes = 3; // the time span of the sparkline
 
 // Sparkline plots the call rate of the last few minutes.
@@ -55,15 +56,22 @@ function Footer({ Version, Edge, Edges, Nodes, Queue, Scaler }) {
   `;
 }
 
-// tabOf returns the selected tab. Links to jobs need not name it.
-const tabOf = ({ tab, job, jobs }) => (tab && Object.hasOwn(tabs, tab) ? tab : job || jobs ? "jobs" : "");
+// tabOf returns the selected tab. Links to jobs and calls need not name it.
+function tabOf({ tab, job, jobs, c }) {
+  if (tab && Object.hasOwn(tabs, tab)) return tab;
+  if (c) return "calls";
+  return job || jobs ? "jobs" : "";
+}
 
 class Page extends Component {
   state = { ...hashParams(), limit: pageSize };
 
   componentDidMount() {
     addEventListener("hashchange", () => {
-      const to = { tab: "", view: "", find: "", sort: "", f: "", c: "", jobs: "", job: "", range: "", ...hashParams() };
+      const to = {
+        tab: "", view: "", find: "", sort: "", f: "", c: "", fn: "", state: "", jobs: "", job: "", range: "",
+        ...hashParams(),
+      };
       const same = ["view", "find", "sort"].every((key) => to[key] === (this.state[key] ?? ""));
       this.setState({ ...to, limit: same ? this.state.limit : pageSize });
     });
@@ -103,7 +111,7 @@ class Page extends Component {
       search.select();
     } else if (event.key === "Escape") {
       if (typing || !hashParams().f) go({ find: "" });
-      else go(hashParams().c ? { c: "" } : { f: "" });
+      else go({ f: "" });
       if (typing) search.blur();
     } else if (event.key === "ArrowDown" || event.key === "ArrowUp") {
       const links = [...document.querySelectorAll("a[data-name]")];
@@ -120,7 +128,7 @@ class Page extends Component {
   }
 
   renderOverview(now, range) {
-    const { view, find, sort, f: open, c: call } = this.state;
+    const { view, find, sort, f: open } = this.state;
     const limit = isPrinting ? Infinity : this.state.limit;
     const all = [...seen.functions.values()];
     const rows = filterAndSort(seen.functions, { view, find, sort });
@@ -128,7 +136,7 @@ class Page extends Component {
       <${Filters} all=${all} view=${view} find=${find} />
       ${(find || (view && view !== "all")) && html`<${parts.BulkActions} functions=${rows} />`}
       <${Table} rows=${rows} limit=${limit} more=${() => this.setState({ limit: limit + pageSize })} sort=${sort}
-        open=${open} detail=${parts.FunctionDetails} call=${call} range=${range} now=${now}
+        open=${open} detail=${parts.FunctionDetails} range=${range} now=${now}
         system=${seen.system} hosts=${seen.hosts} issues=${seen.issues} />
       ${rows.length === 0 && all.length > 0 && html`<p class="more">No functions match the filter.</p>`}
       ${all.length > 0 && rows.length <= limit && html`
@@ -143,7 +151,7 @@ class Page extends Component {
       <nav class="tabs" aria-label="Sections">
         <strong>SlimFaas</strong>
         ${Object.entries(tabs).map(([name, text]) => html`
-          <a href=${hashLink({ tab: name, job: "", jobs: "" })}
+          <a href=${hashLink({ tab: name, job: "", jobs: "", c: "" })}
             aria-current=${name === tab ? "page" : null}>${text}</a>`)}
       </nav>
       <${Header} ...${summarizeHealth(seen)} notes=${seen.notes} />
@@ -152,6 +160,9 @@ class Page extends Component {
           <${Totals} all=${[...seen.functions.values()]} now=${now} />
           <div class="content" key=${tab}>
             ${tab === "" && this.renderOverview(now, range)}
+            ${tab === "calls" && html`
+              <${parts.Calls} functions=${seen.functions} id=${state.c} name=${state.fn} state=${state.state}
+                now=${now} />`}
             ${tab === "metrics" && html`<div class="metrics card large"><${parts.Metrics} range=${range} /></div>`}
             ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} report=${setFailingJobs} now=${now} />`}
             ${tab === "data" && html`<${parts.Data} now=${now} />`}
@@ -225,7 +236,7 @@ async function loadLazyParts() {
   try {
     const modules = [
       import("./data.js"), import("./bulk.js"), import("./function.js"), import("./jobs.js"), import("./metrics.js"),
-      import("./streams.js"),
+      import("./streams.js"), import("./asynccalls.js"),
     ];
     Object.assign(parts, ...(await Promise.all(modules)));
     renderPage();

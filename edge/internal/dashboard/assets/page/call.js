@@ -1,6 +1,10 @@
-import { Component, html } from "./preact-htm.js";
-import { request, throttle } from "./api.js";
-import { formatLatency, formatSize, formatTime } from "./format.js";
+import { html } from "./preact-htm.js";
+import { request } from "./api.js";
+import {
+  CallTable, Polled, describeAttempts, describeResult, renderConfirmation, renderNextAttempt, renderState,
+} from "./calltable.js";
+import { Copy } from "./commands.js";
+import { escapeBidi, formatLatency, formatSize, formatTime } from "./format.js";
 import { hashLink } from "./links.js";
 
 // describeOutcome returns the result of one attempt to deliver an async call or an event.
@@ -15,7 +19,7 @@ function formatMessage(m) {
   return lines.filter((line) => line !== undefined).join("\n").trim();
 }
 
-// responseOf returns the stored response of a call, or the beginning that a dead letter keeps.
+// responseOf returns the stored response of a call, or the beginning of its last failed one.
 function responseOf(call) {
   if (call.Answer?.Body || !call.LastResponse) return call.Answer;
   return { Line: `Status ${call.LastStatus}, up to 1 KiB of the body:`, Headers: [], Body: call.LastResponse };
@@ -40,7 +44,7 @@ function timeline(call) {
   if (call.Tries > call.Attempts.length) {
     all.push(["", `Only ${call.Attempts.length} of ${call.Tries} attempts are still recorded.`]);
   }
-  const last = call.LastError || (call.LastStatus && `status ${call.LastStatus}`);
+  const last = describeResult(call);
   const blocker = call.BlockedBy ? html`<a href=${hashLink({ c: call.BlockedBy })}>an earlier call</a>` : "a call";
   if (call.WaitsForOrderingKey) all.push(["", html`Waiting for ${blocker} with the ordering key ${call.OrderingKey}.`]);
   else if (call.State === "Waiting" && call.NextTryAt) all.push([call.NextTryAt, "Next attempt."]);
@@ -51,68 +55,81 @@ function timeline(call) {
   return all;
 }
 
-// Call is the detail view of one async call.
-export class Call extends Component {
+// Call is the page of one async call.
+export class Call extends Polled {
   state = { call: null, note: "" };
-  refresh = throttle(() => this.load());
 
   componentDidMount() {
-    this.load();
-    this.base.scrollIntoView({ block: "nearest" });
-  }
-
-  componentDidUpdate({ id, stamp }) {
-    if (id !== this.props.id || stamp !== this.props.stamp) this.refresh();
+    super.componentDidMount();
+    scrollTo(0, 0);
+    this.base.focus({ preventScroll: true });
   }
 
   async load() {
-    const { id } = this.props;
-    try {
-      const call = await request("GET", `async-calls/${id}/details`);
-      if (id === this.props.id) this.setState({ call, note: "" });
-    } catch (error) {
-      this.setState({ call: null, note: error.message });
-    }
+    return { call: await request("GET", `async-calls/${encodeURIComponent(this.props.id)}/details`) };
   }
 
-  async act(method, path, notice) {
-    try {
-      await request(method, path);
-      this.setState({ note: notice });
-      this.load();
-    } catch (error) {
-      this.setState({ note: error.message });
-    }
+  confirmCancel({ Id, OrderingKey }) {
+    const skipped = OrderingKey ? ` Later calls with the key ${escapeBidi(OrderingKey)} will run without it.` : "";
+    const text = `Cancel this call? It cannot be retried afterwards.${skipped}`;
+    const cancel = () => this.act("DELETE", `async-calls/${Id}`, "Call cancelled.");
+    this.setState({ confirmation: { text, yes: "Cancel call", do: cancel } });
   }
 
-  render({ id, close }, { call, note }) {
-    const redrivePath = call && `dead-letters/${call.Function}/redrive?id=${id}`;
+  renderDetails(call, now) {
+    const functionLink = hashLink({ tab: "", c: "", f: call.Function, find: "", view: "" });
+    const facts = {
+      Function: html`<a href=${functionLink}>${call.Function}</a>`,
+      State: renderState(call),
+      Attempts: describeAttempts(call),
+      Key: escapeBidi(call.OrderingKey ?? ""),
+      "Next attempt": renderNextAttempt(call, now),
+      "Last result": describeResult(call),
+    };
     return html`
-      <article class="call" aria-label="Call details">
-        <p class="actions">
-          <strong>Call ${id}</strong>
-          <a class="button" href=${close}>Close</a>
-          <output role="status">${note}</output>
+      <dl class="facts">
+        ${Object.entries(facts).map(([name, value]) => value && html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}
+      </dl>
+      ${call.OrderingKey && html`
+        <h3>Pending calls with this key, in order</h3>
+        <${CallTable} query=${{ function: call.Function, sameKeyAs: call.Id }} limit=${10} current=${call.Id}
+          none="None." stamp=${call.State} now=${now} />`}
+      <h3>History</h3>
+      <ol class="steps">
+        ${timeline(call).map(([at, text, bad]) => html`
+          <li class=${bad ? "bad" : ""}><time>${at && formatTime(at)}</time><span>${text}</span></li>`)}
+      </ol>
+      <div class="parts">
+        <${Message} title="Request" message=${call.Request} missing="Requests are deleted when the call succeeds." />
+        <${Message} title="Response" message=${responseOf(call)} missing=${call.FinishedAt
+          ? "Not stored. To store responses, send the SlimFaas-Keep-Result header with the call."
+          : "No response body is recorded."} />
+      </div>
+    `;
+  }
+
+  render({ id, now }, { call: lastSeen, note, error }) {
+    const isGone = error?.status === 404;
+    const call = isGone ? null : lastSeen;
+    return html`
+      <article class="call card" aria-label="Call details" tabindex="-1">
+        <p class="actions crumbs">
+          <a href=${hashLink({ tab: "calls", c: "" })}>← All calls</a><${Copy} text=${id} />
         </p>
-        ${call && html`
-          <ol class="steps">
-            ${timeline(call).map(([at, text, bad]) => html`
-              <li class=${bad ? "bad" : ""}><time>${at && formatTime(at)}</time><span>${text}</span></li>`)}
-          </ol>
-          <p class="actions">
-            ${["Queued", "Waiting"].includes(call.State) && html`
-              <button onClick=${() => this.act("DELETE", `async-calls/${id}`, "Call cancelled.")}>Cancel call</button>`}
-            ${call.State === "Dead" && html`
-              <button onClick=${() => this.act("POST", redrivePath, "Call redriven.")}>Redrive</button>`}
-          </p>
-          <div class="parts">
-            <${Message} title="Request" message=${call.Request}
-              missing="Requests are deleted when the call succeeds." />
-            <${Message} title="Response" message=${responseOf(call)}
-              missing="Not stored. To store responses, send the SlimFaas-Keep-Result header with the call." />
-          </div>`}
+        <div class="actions title">
+          <h2>${call?.Method ? escapeBidi(`${call.Method} ${call.Path}`) : "Async call"}</h2>
+          <output role="status">${error && !isGone ? error.message : note}</output>
+          ${call && this.renderRemedy(call)}
+          ${["Queued", "Waiting"].includes(call?.State) && html`
+            <button onClick=${() => this.confirmCancel(call)}>Cancel call…</button>`}
+        </div>
+        ${isGone && html`
+          <p class="quiet">
+            No call has this ID. Finished calls expire, and stream messages are dropped as soon as they succeed.
+          </p>`}
+        ${call && this.renderDetails(call, now)}
+        ${renderConfirmation(this)}
       </article>
     `;
   }
 }
-

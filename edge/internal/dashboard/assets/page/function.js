@@ -6,7 +6,7 @@ import { Commands } from "./commands.js";
 import { Configuration } from "./configuration.js";
 import { Controls } from "./controls.js";
 import { formatDuration, formatTime } from "./format.js";
-import { renderBackticks } from "./header.js";
+import { renderCause } from "./header.js";
 import { Logs } from "./logs.js";
 import { Metrics } from "./metrics.js";
 import { Output } from "./output.js";
@@ -32,7 +32,7 @@ function Summary({ f, issue, now, explanation }) {
   return html`
     ${f.Trouble && f.Trouble !== "dead-letters" && !stateIsIssue && html`
       <p class="lead">
-        <strong class="problem">${f.TroubleText}</strong> ${isOwnIssue && renderBackticks(issue.Why)}
+        <strong class="problem">${f.TroubleText}</strong> ${isOwnIssue && renderCause(issue)}
       </p>`}
     <p class="lead">
       <strong class=${stateIsIssue ? "problem" : ""}>${stateOf(f)}${reason && ":"}</strong>
@@ -46,7 +46,6 @@ function Summary({ f, issue, now, explanation }) {
         <strong class="problem">The last start failed (${failure.Cause})</strong>
         ${` ${formatDuration(Math.min(failure.At, now), now)} ago: ${failure.Detail}`}
       </p>`}
-    ${explanation?.OrderingKeys?.map((text) => html`<p>Ordering: ${text}</p>`)}
     ${explanation?.RateLimit && html`<p>Rate limit: ${explanation.RateLimit}</p>`}
     ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${text}</li>`)}</ul>`}
   `;
@@ -129,7 +128,7 @@ export class FunctionDetails extends Component {
     if (mustPoll && !this.unmounted) this.refresh();
   }
 
-  render({ f, issue, address, system, now, range, call }, { explanation, activity, explainError }) {
+  render({ f, issue, address, system, now, range }, { explanation, activity, explainError }) {
     const noCalls = Boolean(f.TCPOnly || f.Unreachable); // it cannot be called over HTTP
     const hasAsyncCalls = !noCalls || f.Queued > 0 || f.Dead > 0; // calls may be left from before
     return html`
@@ -140,7 +139,7 @@ export class FunctionDetails extends Component {
         <div class="diagnosis">
           <div class="stack">
             <${Logs} name=${f.Name} asleep=${!isAwake(f)} stamp=${`${f.State} ${f.Why} ${f.Running} ${f.Dead}`} />
-            ${hasAsyncCalls && html`<${AsyncCalls} f=${f} call=${call} attempts=${activity?.Calls ?? []} />`}
+            ${hasAsyncCalls && html`<${AsyncCalls} f=${f} now=${now} attempts=${activity?.Calls ?? []} />`}
           </div>
           <div class="stack">
             <${Configuration} settings=${activity?.Settings} noCalls=${noCalls} explanation=${explanation} />

@@ -2,7 +2,7 @@
 
 import { html } from "./preact-htm.js";
 import { pluralize } from "./format.js";
-import { hashLink } from "./links.js";
+import { callIDPattern, callLink, callsLink, hashLink } from "./links.js";
 import { isAwake } from "./status.js";
 
 const disconnected = "Disconnected from the edge.";
@@ -51,16 +51,30 @@ export function summarizeHealth({ live, system, functions, issues, failingJobs, 
 export const renderBackticks = (text) =>
   text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
 
+// renderCause renders the cause of a health issue. That of a blocked key names a call.
+export const renderCause = ({ Kind, Why }) => (Kind === "key-blocked"
+  ? Why.split(callIDPattern).map((part, i) => (i % 2 ? callLink(part) : part))
+  : renderBackticks(Why));
+
+// The issues that the Calls tab resolves: the state to show, and the advice that replaces the commands.
+const callIssues = {
+  "key-blocked": ["", "If the oldest call fails, fix the cause and retry it."],
+  "dead-letters": ["Dead", "Fix the cause, and then redrive the calls."],
+  stuck: [""],
+};
+
 // renderAdvice renders a health issue's cause and remedy, with a link to its function or job. A function's cause is
 // cut to a few lines, because its details show all of it.
-function renderAdvice({ Why, Do, Function: f, Job: job }) {
+function renderAdvice({ Kind, Why, Do, Function: f, Job: job }) {
+  const [state, advice = Do] = callIssues[Kind] ?? [];
+  const showCalls = state !== undefined && html`<a class="button" href=${callsLink(f, state)}>Show calls</a> `;
   const to = f ? { tab: "", job: "", f, c: "", find: "", view: "" } : { tab: "jobs", job };
   const reveal = () =>
     document.querySelector(`section[aria-label="${CSS.escape(f)}"]`)?.closest("tbody").scrollIntoView();
   const link = (f || job) && html`<a href=${hashLink(to)} onClick=${reveal}>Show ${f || job}</a>`;
   return html`
-    <span class=${f ? "cause" : ""}>${renderBackticks(Why)}</span>
-    <span class="remedy">${renderBackticks(Do)} ${link}</span>
+    <span class=${f ? "cause" : ""}>${renderCause({ Kind, Why })}</span>
+    <span class="remedy">${renderBackticks(advice)} ${showCalls}${link}</span>
   `;
 }
 

@@ -52,8 +52,9 @@ export function filterAndSort(functions, { view, find = "", sort = "" }) {
 
 class Row extends Component {
   shouldComponentUpdate(props) {
-    const keys = ["f", "next", "oldest", "address", "detail", "call", "range", "issue"];
-    return keys.some((key) => props[key] !== this.props[key]);
+    const keys = ["f", "next", "oldest", "address", "detail", "range", "issue"];
+    const hasCountdowns = Boolean(props.detail && props.f.Queued);
+    return hasCountdowns || keys.some((key) => props[key] !== this.props[key]);
   }
 
   render({ f, next, oldest, address, detail, issue, ...detailProps }) {
@@ -176,7 +177,7 @@ export function Filters({ all, view, find }) {
 }
 
 // Table lists the first limit rows. The function named open is expanded with the component detail.
-export function Table({ rows, limit, more, sort, open, detail, call, range, now, system, hosts, issues }) {
+export function Table({ rows, limit, more, sort, open, detail, range, now, system, hosts, issues }) {
   const eager = limit === Infinity || Math.min(limit, rows.length) <= maxEagerRows;
   const title = (name, text, about) => {
     const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
@@ -191,7 +192,7 @@ export function Table({ rows, limit, more, sort, open, detail, call, range, now,
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
       address=${f.TCPOnly || f.Unreachable ? "" : addressOf(f.Name, hosts.get(f.Name), system)}
       issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
-      detail=${open === f.Name ? detail : null} call=${open === f.Name ? call : ""} />
+      detail=${open === f.Name ? detail : null} />
   `;
   return html`
     <table class="functions">

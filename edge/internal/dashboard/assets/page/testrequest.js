@@ -1,6 +1,7 @@
 import { Component, html } from "./preact-htm.js";
 import { edge } from "./api.js";
 import { formatLatency } from "./format.js";
+import { callLink } from "./links.js";
 
 const maxBodyLength = 10000;
 
@@ -19,7 +20,7 @@ export class TestRequest extends Component {
       const body = isRedirect ? "The redirect was not followed." : (await response.text()).slice(0, maxBodyLength);
       const id = response.headers.get("SlimFaas-Element-Id");
       const status = `${isRedirect ? "3xx" : response.status} in ${formatLatency(performance.now() - startedAt)}`;
-      this.setState({ result: `${status}\n${id ? `Queued as call ${id}.` : body}` });
+      this.setState({ result: [status, "\n", id ? html`Queued as call ${callLink(id)}.` : body] });
     } catch (error) {
       this.setState({ result: error.message });
     }
