@@ -1,5 +1,6 @@
 require('node:http').createServer((request, response) => {
   const key = request.headers['slimfaas-ordering-key']
   if (key) console.log(key, request.url)
-  response.writeHead(request.url === '/paid' ? 500 : 200).end()
+  const isBroken = request.url === '/paid' && !require('node:fs').existsSync('fixed')
+  response.writeHead(isBroken ? 500 : 200).end()
 }).listen(process.env.PORT)
