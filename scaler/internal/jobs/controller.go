@@ -106,7 +106,7 @@ type leaderTerm struct {
 	sentUnavailableReason string // the cache's unavailableReason that was last sent to the queue
 	lastWaitReasons       map[string]string
 	runSpecs              map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
-	calendar              Calendar
+	calendar              job.Calendar
 	scheduleCursor        uint64                  // position of the last schedule read from the queue
 	blockedInstants       map[[16]byte]time.Time  // due instants that could not start a run yet, by schedule ID
 	publishedAddresses    map[string]runAddresses // last published, by job

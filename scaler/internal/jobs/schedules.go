@@ -38,7 +38,7 @@ func (t *leaderTerm) loadSchedules(work *wire.JobWorkResponse) (readAgain bool) 
 	// The queue does not announce deleted schedules. It refuses to fire them, and they are removed when they
 	// are next due. If too many accumulate, reload the calendar.
 	if t.calendar.Len() > 2*int(work.GetScheduleCount())+maxFiredPerPass {
-		t.calendar, t.scheduleCursor, t.blockedInstants = Calendar{}, 0, map[[16]byte]time.Time{}
+		t.calendar, t.scheduleCursor, t.blockedInstants = job.Calendar{}, 0, map[[16]byte]time.Time{}
 		return true
 	}
 	return len(work.GetSchedules()) > 0

@@ -1,4 +1,4 @@
-package jobs
+package job
 
 import (
 	"container/heap"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/cron"
-	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 // Calendar tracks when cron schedules are due. An instant is one point in time that a schedule matches.
@@ -47,7 +46,7 @@ func (c *Calendar) NextCheckAt() time.Time {
 // Add adds a schedule whose instants after handledThrough are still to run. Adding a known schedule has no
 // effect unless handledThrough is earlier than before, which happens when the queue service resends the
 // schedule after its clock was set back.
-func (c *Calendar) Add(id [16]byte, jobName string, schedule job.Schedule, handledThrough time.Time) error {
+func (c *Calendar) Add(id [16]byte, jobName string, schedule Schedule, handledThrough time.Time) error {
 	cronSchedule, err := schedule.Check()
 	if err != nil {
 		return fmt.Errorf("read a schedule of job %s: %w", jobName, err)

@@ -1,12 +1,10 @@
-package jobs
+package job
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 func parseTime(t *testing.T, text string) time.Time {
@@ -24,33 +22,33 @@ func TestTakeDue(t *testing.T) {
 	hour := 3600
 	for _, c := range []struct {
 		name                string
-		schedule            job.Schedule
+		schedule            Schedule
 		handledThrough, now string
 		want                string
 	}{
-		{"not due yet", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 11:59:59", "21 12:00:00"},
-		{"exactly now", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00",
+		{"not due yet", Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 11:59:59", "21 12:00:00"},
+		{"exactly now", Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00",
 			"+21 12:00:00, 21 12:00:01"},
-		{"an instant that was already handled is not due", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00",
+		{"an instant that was already handled is not due", Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00",
 			"2026-12-21 12:00:00",
 			"22 12:00:00"},
-		{"only the latest of many missed instants is due", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00",
+		{"only the latest of many missed instants is due", Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00",
 			"2026-12-21 12:04:10", "+21 12:00:00, 21 12:04:35"},
-		{"a late instant is retried with a growing delay", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00",
+		{"a late instant is retried with a growing delay", Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00",
 			"2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
-		{"within the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
+		{"within the deadline", Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
 			"2026-12-21 13:00:00", "+21 12:00:00, 21 13:01:00"},
-		{"past the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
+		{"past the deadline", Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
 			"2026-12-21 13:00:01", "-21 12:00:00, 22 12:00:00"},
 		{"the latest of many missed instants is within the deadline",
-			job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour},
+			Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour},
 			"2026-12-01 12:00:00", "2026-12-21 12:30:00", "+21 12:00:00, 21 12:31:00"},
-		{"a schedule that starts in the future", job.Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00",
+		{"a schedule that starts in the future", Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00",
 			"2026-12-21 12:00:00",
 			"24 18:01:00"},
-		{"a schedule with a time zone", job.Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00",
+		{"a schedule with a time zone", Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00",
 			"2026-12-21 07:00:00", "+21 07:00:00, 21 07:00:01"},
-		{"no instant for years: checked again after one year", job.Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00",
+		{"no instant for years: checked again after one year", Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00",
 			"2096-12-21 00:00:00", "01 00:00:00"},
 	} {
 		var calendar Calendar
@@ -76,13 +74,13 @@ func TestCalendarWithManySchedules(t *testing.T) {
 	start := parseTime(t, "2026-12-21 12:00:00")
 	for i := range 60 {
 		for range 2 { // adding it twice has no effect
-			if err := calendar.Add([16]byte{byte(i)}, "j", job.Schedule{Schedule: fmt.Sprintf("%d * * * *", i)},
+			if err := calendar.Add([16]byte{byte(i)}, "j", Schedule{Schedule: fmt.Sprintf("%d * * * *", i)},
 				start); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if err := calendar.Add([16]byte{99}, "j", job.Schedule{Schedule: "61 * * * *"}, start); err == nil {
+	if err := calendar.Add([16]byte{99}, "j", Schedule{Schedule: "61 * * * *"}, start); err == nil {
 		t.Error("minute 61 was accepted")
 	}
 	calendar.Remove([16]byte{30})
@@ -106,7 +104,7 @@ func TestCalendarWithManySchedules(t *testing.T) {
 func TestCalendarFollowsARewoundSchedule(t *testing.T) {
 	var calendar Calendar
 	for _, last := range []string{"2026-12-31 12:00:00", "2026-12-21 12:00:00"} {
-		if err := calendar.Add([16]byte{1}, "j", job.Schedule{Schedule: "* * * * *"}, parseTime(t, last)); err != nil {
+		if err := calendar.Add([16]byte{1}, "j", Schedule{Schedule: "* * * * *"}, parseTime(t, last)); err != nil {
 			t.Fatal(err)
 		}
 	}
