@@ -79,7 +79,7 @@ func completeExample(text string) string {
 		}
 	}
 	section := "functions"
-	if jobAnnotationPattern.MatchString(text) {
+	if jobAnnotationPattern.MatchString(text) && !strings.Contains(text, `"Path":`) { // a scheduled call
 		section = "jobs"
 	}
 	const indent = "\n      "

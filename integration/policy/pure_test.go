@@ -18,7 +18,7 @@ var purePackages = []string{
 	"queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
-	"shared/internal/spelling", "shared/typed",
+	"shared/cron", "shared/internal/spelling", "shared/typed",
 }
 
 // impureImports are the standard packages that a pure package must not import.
@@ -51,6 +51,8 @@ func TestPurePackagesImportOnlyPureCode(t *testing.T) {
 				isAllowed = matchesAny(purePackages, name) || name == "shared/wire"
 			case dep == "google.golang.org/protobuf/proto": // the state machines of the queue encode commands with it
 				isAllowed = strings.HasPrefix(p.relativePath(), "queue/internal/fsm/")
+			case dep == "github.com/robfig/cron/v3": // only for its date arithmetic
+				isAllowed = p.relativePath() == "shared/cron"
 			default:
 				isAllowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
 			}

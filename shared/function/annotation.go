@@ -91,9 +91,10 @@ var (
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 		AnnotationListen, AnnotationTCPAllowFrom, AnnotationTCPWakeOnData, AnnotationTCPProxyProtocol,
 		AnnotationSubscribeStream, AnnotationStreamMaxAge, AnnotationStreamMaxLength,
+		AnnotationIdleTimeout, AnnotationSchedules,
 	}
 	keysReadElsewhere = []string{
-		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
+		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
 		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished",
 		"SlimFaas/Autoscaler",
@@ -136,14 +137,23 @@ func Parse(name string, annotations map[string]string) (Specification, Problems)
 // Warnings returns one line for each non-fatal mistake in the annotations of the named function, such as a
 // removed key or an unknown key or field, for which it suggests the closest match.
 func Warnings(name string, annotations map[string]string) []string {
+	_, diag := diagnose(name, annotations)
+	for _, problem := range diag.tolerated {
+		diag.addWarning("%s", problem)
+	}
+	return diag.warnings
+}
+
+// diagnose parses the annotations, and also looks at the unknown keys.
+func diagnose(name string, annotations map[string]string) (Specification, *diagnostics) {
 	var diag diagnostics
 	// Restrictions come first, because the number of warnings is limited and some views show only one.
 	ignoredKeys := annotationSet{annotations, &diag}.warnAboutRestrictingKeys()
-	parseSpecification(name, annotations, &diag)
+	spec := parseSpecification(name, annotations, &diag)
 	for _, key := range ignoredKeys {
 		diag.warnAboutIgnoredKey(key)
 	}
-	return diag.warnings
+	return spec, &diag
 }
 
 func parseSpecification(name string, annotations map[string]string, diag *diagnostics) Specification {
@@ -157,8 +167,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec := Default()
 	spec.ReplicasMin = reader.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))
 	spec.ReplicasAtStart = reader.whole(AnnotationReplicasAtStart, spec.ReplicasAtStart, atLeast(0, ""))
-	spec.TimeoutSecondBeforeSetReplicasMin = reader.whole(AnnotationTimeoutSecondBeforeSetReplicasMin,
-		spec.TimeoutSecondBeforeSetReplicasMin, atLeast(0, "seconds"))
+	spec.TimeoutSecondBeforeSetReplicasMin = reader.readIdleTimeout(spec.TimeoutSecondBeforeSetReplicasMin)
 	spec.NumberParallelRequest = reader.whole(AnnotationNumberParallelRequest, spec.NumberParallelRequest, atLeast(1, ""))
 	spec.NumberParallelRequestPerPod = reader.whole(AnnotationNumberParallelRequestPerPod,
 		spec.NumberParallelRequestPerPod,
@@ -186,7 +195,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.IdleCheck = reader.readIdleCheck()
 	spec.Port = reader.whole(AnnotationPort, 0, bounds{1, 65535, ""})
 	spec.WaitingPage = reader.boolean(AnnotationWaitingPage, false)
-	spec.NoWakePaths, spec.NoWakeHeaders = reader.readNoWakePaths()
+	spec.NoWakePaths, spec.NoWakePathStatuses, spec.NoWakeHeaders = reader.readNoWakePaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
 	spec.Hosts, spec.HostPaths = reader.readHosts()
 	reader.readPorts(&spec)
@@ -243,6 +252,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 				AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
+	spec.ScheduledCalls = reader.readScheduledCalls(spec.TCPOnly)
 	spec.WakeGroup = reader.readWakeGroup()
 	spec.Group = reader.readGroup(&spec)
 	return spec

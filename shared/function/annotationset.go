@@ -240,7 +240,7 @@ func (a annotationSet) readRequireKey() (required bool, keyHolders []string) {
 // readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes. An entry keeps its optional request
 // kind, which is an HTTP method or WS for WebSocket, as in "GET:mcp". Entries of the form header:NAME=VALUE are
 // returned separately.
-func (a annotationSet) readNoWakePaths() (paths []string, headers []RequestFilter) {
+func (a annotationSet) readNoWakePaths() (paths []string, statuses map[string]int, headers []RequestFilter) {
 	const key = AnnotationNoWakePaths
 	for _, item := range a.stringList(key) {
 		if filter, ok := parseHeaderFilter(item); ok {
@@ -251,19 +251,33 @@ func (a annotationSet) readNoWakePaths() (paths []string, headers []RequestFilte
 			}
 			continue
 		}
-		kind := ""
-		if hasMethodPrefix(item) {
-			kindEnd := strings.IndexByte(item, ':') + 1
-			kind, item = item[:kindEnd], item[kindEnd:]
-		}
+		kind, item := cutRequestKind(item)
+		item, status := a.cutNoWakeStatus(kind, item)
 		if _, ok := parseHeaderFilter(item); ok {
 			a.diag.addWarning("%s: %q is read as a path; to match the header, remove %q", key, truncate(item), kind)
 		}
 		if path := a.pathPrefix(key, item); path != "" || item == "/" {
 			paths = append(paths, kind+path)
+			statuses = withStatus(statuses, kind+path, status)
 		}
 	}
-	return paths, headers
+	return paths, statuses, headers
+}
+
+// cutNoWakeStatus is cutStatus for a path of SlimFaas/NoWakePaths, which may also name the default status.
+func (a annotationSet) cutNoWakeStatus(kind, item string) (path string, status int) {
+	if i := strings.LastIndexByte(item, ';'); i >= 0 && strings.Count(item[i:], "=") == 1 {
+		return item, 0 // the value of a path parameter, as in /orders;v=200
+	}
+	if path, ok := strings.CutSuffix(item, "=503"); ok {
+		return strings.TrimSpace(path), statusServiceUnavailable
+	}
+	path, status = a.cutStatus(AnnotationNoWakePaths, item)
+	if status != 0 && !slices.Contains([]string{"", "GET:", "HEAD:"}, kind) {
+		a.diag.addWarning("%s: %q gets 503, because only GET and HEAD can succeed while the function is asleep",
+			AnnotationNoWakePaths, truncate(kind+item))
+	}
+	return path, status
 }
 
 // pathPrefix normalizes a path prefix. The result is empty for "/", which matches every path, and for an item

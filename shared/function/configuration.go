@@ -220,6 +220,11 @@ func readDirection(behavior section, name string, defaults ScaleDirection, fallb
 	if given, ok := s.get("SelectPolicy"); ok && given != nil {
 		direction.SelectPolicy = s.word("SelectPolicy", "Max", "Min", "Disabled")
 	}
+	_, hasWindow := s.get("StabilizationWindowSeconds")
+	if !hasWindow && fallbackWindowSeconds != defaults.StabilizationWindowSeconds && direction.SelectPolicy != "Disabled" {
+		s.diag.addAdvice("%s has no StabilizationWindowSeconds, so its window is %d instead of the default of %d; set it",
+			s.path, fallbackWindowSeconds, defaults.StabilizationWindowSeconds)
+	}
 	direction.Tolerance = s.decimal("Tolerance")
 	if direction.Tolerance < 0 {
 		s.reportInvalid("Tolerance", direction.Tolerance, "a number, at least 0")

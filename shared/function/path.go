@@ -58,12 +58,7 @@ const KindWebSocket = "WS"
 func (s *Specification) Wakes(kind, path, userAgent string) bool {
 	if len(s.NoWakePaths) > 0 {
 		path = NormalizePath(path)
-		if slices.ContainsFunc(s.NoWakePaths, func(entry string) bool {
-			// An entry may be limited to one kind of request, as in "GET:mcp". The cut cannot remove a part
-			// of the path by mistake, because kinds are upper case and normalized paths are lower case.
-			prefix, sameKind := strings.CutPrefix(entry, kind+":")
-			return strings.HasPrefix(path, prefix) && (sameKind || !hasMethodPrefix(entry))
-		}) {
+		if slices.ContainsFunc(s.NoWakePaths, func(entry string) bool { return s.matchesNoWakePath(entry, kind, path) }) {
 			return false
 		}
 	}
@@ -96,11 +91,43 @@ func (s *Specification) AsleepStatus(method, userAgent string) int {
 	return s.NoWakeStatuses[s.matchNoWakeUserAgent(userAgent)]
 }
 
-// hasMethodPrefix reports whether an entry of NoWakePaths starts with an HTTP method or KindWebSocket, as in
-// GET:mcp.
-func hasMethodPrefix(item string) bool {
-	kind, _, ok := strings.Cut(item, ":")
-	return ok && kind != "" && strings.Trim(kind, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
+// AsleepStatusFor is like AsleepStatus, but falls back to the first entry of NoWakePaths that matches the request and
+// has a status. path is given as for NormalizePath.
+func (s *Specification) AsleepStatusFor(method, path, userAgent string) int {
+	if status := s.AsleepStatus(method, userAgent); status != 0 || (method != "GET" && method != "HEAD") {
+		return status
+	}
+	path = NormalizePath(path)
+	for _, entry := range s.NoWakePaths {
+		if status := s.NoWakePathStatuses[entry]; status != 0 && s.matchesNoWakePath(entry, method, path) {
+			if status == statusServiceUnavailable {
+				return 0
+			}
+			return status
+		}
+	}
+	return 0
+}
+
+// matchesNoWakePath reports whether an entry of NoWakePaths matches a request with a normalized path.
+func (s *Specification) matchesNoWakePath(entry, kind, path string) bool {
+	entryKind, prefix := cutRequestKind(entry)
+	rest, ok := strings.CutPrefix(path, prefix)
+	if !ok || (entryKind != "" && strings.TrimSuffix(entryKind, ":") != kind) {
+		return false
+	}
+	endsWithSegment := rest == "" || rest[0] == '/' || prefix == "" || strings.HasSuffix(prefix, "/")
+	return endsWithSegment || s.NoWakePathStatuses[entry] == 0
+}
+
+// cutRequestKind splits an HTTP method or KindWebSocket, with its colon, off an entry of NoWakePaths such as GET:mcp.
+// Kinds are upper case, so a normalized path is never mistaken for one.
+func cutRequestKind(entry string) (kind, path string) {
+	name, path, ok := strings.Cut(entry, ":")
+	if !ok || name == "" || strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+		return "", entry
+	}
+	return entry[:len(name)+1], path
 }
 
 func (s *Specification) hasPrivatePaths() bool {

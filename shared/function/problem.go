@@ -53,6 +53,22 @@ type diagnostics struct {
 	problems        Problems
 	omittedProblems int // the number of problems beyond maxProblems
 	warnings        []string
+	tolerated       Problems // invalid values that do not stop the function
+	advice          []string // warnings that only Review returns
+}
+
+// tolerate records problems that do not stop the function, and what happens instead.
+func (d *diagnostics) tolerate(consequence string, problems ...Problem) {
+	for _, problem := range problems[:min(len(problems), maxProblems-len(d.tolerated))] {
+		problem.Want += "; " + consequence
+		d.tolerated = append(d.tolerated, problem)
+	}
+}
+
+func (d *diagnostics) addAdvice(format string, args ...any) {
+	if len(d.advice) < maxProblems {
+		d.advice = append(d.advice, printable.Escape(fmt.Sprintf(format, args...)))
+	}
 }
 
 // addProblem records that key has an invalid value. expectedFormat and args describe a valid one, in the

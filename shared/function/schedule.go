@@ -12,11 +12,15 @@ import (
 // an integer field.
 func readSchedule(text string, diag *diagnostics) Schedule {
 	schedule := Default().Schedule
+	if strings.HasPrefix(text, "[") || strings.ContainsAny(text, "*@") {
+		diag.addWarning("%s only wakes a function by time of day; %s", AnnotationSchedule, scheduledCallsHint)
+	}
 	root, ok := parseJSONAnnotation(AnnotationSchedule, text, diag)
 	if !ok {
 		return schedule
 	}
-	if zone := strings.TrimSpace(root.text("TimeZoneID", defaultZone)); zone != "" {
+	zone := strings.TrimSpace(root.text("TimeZoneID", ""))
+	if zone != "" {
 		schedule.TimeZoneID = zone
 	}
 	if _, err := loadZone(schedule.TimeZoneID); err != nil {
@@ -49,6 +53,10 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{
 			Time: formatTimeOfDay(minute), Value: timeoutSeconds,
 		})
+	}
+	if zone == "" && len(schedule.Default.WakeUp)+len(schedule.Default.ScaleDownTimeout) > 0 {
+		diag.addAdvice("%s has no TimeZoneID, so its times are those of London (%s), not UTC; set TimeZoneID",
+			AnnotationSchedule, defaultZone)
 	}
 	rules.warnUnknownFields()
 	root.warnUnknownFields()

@@ -145,6 +145,10 @@ type Specification struct {
 	// NoWakeStatuses (extension) maps entries of NoWakeUserAgents to the status that they get while the
 	// function is asleep and healthy.
 	NoWakeStatuses map[string]int `json:"NoWakeStatuses,omitempty"`
+	// NoWakePathStatuses (extension) does the same for NoWakePaths. An entry with a status matches whole segments.
+	NoWakePathStatuses map[string]int `json:"NoWakePathStatuses,omitempty"`
+	// ScheduledCalls (extension) are the valid entries of SlimFaas/Schedules.
+	ScheduledCalls []ScheduledCall `json:"ScheduledCalls,omitempty"`
 }
 
 // RequestFilter matches requests by path prefix and by a query parameter or header field. Empty fields match

@@ -50,8 +50,8 @@ var (
 		"stopsignal killsignal signal":                          "use shutdown: {signal: SIGINT}",
 		"restart restartpolicy": "a function that crashes is always restarted; " +
 			"only processes have a restartPolicy",
-		"schedule schedules cron": "use the annotation " + function.AnnotationSchedule +
-			" to wake it on a schedule, or make it a job",
+		"schedule schedules cron": "use the annotation " + function.AnnotationSchedules + " to call it on a schedule, " +
+			"or " + function.AnnotationSchedule + " only to wake it",
 	})
 
 	jobHints = indexHintsByKey(commonEntryHints, keyHints{

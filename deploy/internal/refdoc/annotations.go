@@ -34,7 +34,7 @@ func checkAnnotations(p page, code *inventory) error {
 				continue
 			}
 			errs = append(errs, checkValues(e, parse))
-			if !s.ForJobs {
+			if !s.ForJobs && e.Name != function.AnnotationSchedules { // the inventory has only the fields of objects
 				errs = append(errs, checkFields(e, code))
 			}
 		}

@@ -36,14 +36,19 @@ sections:
   - title: Sleeping and waking
     intro: See [Idle timeout and schedules](../guides/idle-timeout.md).
     entries:
-      - name: SlimFaas/TimeoutSecondBeforeSetReplicasMin
+      - name: SlimFaas/IdleTimeout
         type: duration
         default: "300"
         example: 10m
-        dotnet: true
         description: >-
           The idle timeout: how long a function may be inactive before it scales down to `ReplicasMin`. `0` scales down as
           soon as the last call ends. For an application that it detects without a manifest, `slimfaas up` sets 60 seconds.
+      - name: SlimFaas/TimeoutSecondBeforeSetReplicasMin
+        type: duration
+        default: "300"
+        example: "600"
+        dotnet: true
+        description: The long name of `IdleTimeout`. It takes precedence if both are set.
       - name: SlimFaas/ReplicasMin
         type: integer
         default: "0"
@@ -102,14 +107,30 @@ sections:
         description: >-
           Names a group of functions in one namespace that wake in parallel and share their activity. Each keeps its own
           idle timeout. A member of an exclusive group cannot join.
+      - name: SlimFaas/Schedules
+        type: JSON array
+        example: '[{"Schedule": "0 3 * * *", "TimeZone": "Europe/Paris", "Path": "/cleanup"}]'
+        description: >-
+          Up to 100 [scheduled calls](../guides/scheduled-calls.md). An entry that is invalid, or has any other field, is
+          reported and ignored. Changing its `Schedule`, `TimeZone`, `Method` or `Path` makes it a new entry, which starts
+          from then on. So does the return of a function that was missing for `QUEUE_ORPHAN_DEAD_AFTER`.
+        fields:
+          - {name: Schedule, type: cron expression, unset: required, description: "Five fields, or `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`."}
+          - {name: Path, type: string, unset: required, description: "The function's path, percent-encoded and with an optional query."}
+          - {name: Method, values: [POST, GET, PUT, PATCH, DELETE, HEAD, OPTIONS], default: POST, description: The method of the request.}
+          - {name: TimeZone, type: IANA time zone, default: UTC, description: The time zone of the expression.}
+          - {name: StartingDeadlineSeconds, type: duration, unset: no limit, description: How late a call may be queued before it is skipped.}
+          - {name: Since, type: string, unset: when the entry is first seen, description: "When the schedule starts, such as `2026-12-24T18:00:00Z`. If that is in the past, the latest missed time gets its call at once."}
+          - {name: ConcurrencyPolicy, values: [Forbid], default: Forbid, description: A due time waits until the entry's previous call has finished.}
       - name: SlimFaas/NoWakePaths
         type: list of path prefixes
-        example: /health,GET:/mcp,WS:/
+        example: /health=200,GET:/mcp=503,WS:/
         description: >-
           Requests for these paths neither wake the function nor keep it awake. While it is asleep they get 503 with the
           problem type `urn:slimfaas:asleep`. Begin an item with a method, or with `WS:` for WebSockets, to match only such
           requests. An item `header:NAME=VALUE` matches by a header instead, and `header:NAME` matches any value.
-          Case is ignored.
+          Case is ignored. A path can end in `=200`, as in `NoWakeUserAgents`, or in `=503`. It then matches whole segments,
+          whereas a plain `/health` also matches `/healthy-recipes`.
       - name: SlimFaas/NoWakeUserAgents
         type: list
         example: kube-probe,UptimeRobot=200

@@ -1,0 +1,144 @@
+package function
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// annotationsOfLines reads lines of the form "Name: value".
+func annotationsOfLines(lines string) map[string]string {
+	annotations := map[string]string{}
+	for line := range strings.SplitSeq(lines, "\n") {
+		name, value, _ := strings.Cut(line, ": ")
+		annotations[annotationPrefix+name] = value
+	}
+	return annotations
+}
+
+func TestOnlyReviewWarnsOfSurprisingDefaults(t *testing.T) {
+	const trigger = `Scale: {"Triggers":[{"Query":"x","Threshold":1}],"Behavior":`
+	const everyFiveMinutes = `Schedules: [{"Schedule":"*/5 * * * *","Path":"/"}]`
+	const byQueue = `Scale: {"ReplicaMax":5,"Target":{"QueueSeconds":9}}`
+	for _, c := range [][2]string{
+		{`Configuration: {"DefaultAsync":{"TimeoutRetries":[2,"4s",8]}}`, "503"},
+		{`Configuration: {"DefaultAsync":{"HttpStatusRetries":[504,500,502,503]}}`, "503"},
+		{`Configuration: {"DefaultAsync":{"TimeoutRetries":["1h"]}}`, ""},
+		{`NoWakePaths: GET:/health`, "/health is a prefix that also matches /health-other"},
+		{`NoWakePaths: /health=200,/ping=503,/assets/,/robots.txt,WS:/`, ""},
+		{`Schedule: {"Default":{"WakeUp":["08:00"]}}`, "London"},
+		{`Schedule: {"TimeZoneID":"GB","Default":{"WakeUp":["08:00"]}}`, ""},
+		{trigger + `{"ScaleDown":{}}}`, "window is 0"},
+		{trigger + `{"ScaleUp":{},"ScaleDown":{"StabilizationWindowSeconds":0}}}`, ""},
+		{`Scale: {"Target":{"Concurrency":1},"Behavior":{"ScaleDown":{}}}`, ""},
+		{byQueue, "only 10 async calls"},
+		{byQueue + "\nNumberParallelRequest: 10", ""},
+		{byQueue + "\nNumberParallelRequestPerPod: 2", ""},
+		{everyFiveMinutes, "never sleeps; lower SlimFaas/IdleTimeout"},
+		{everyFiveMinutes + "\nTimeoutSecondBeforeSetReplicasMin: 1h", "lower SlimFaas/TimeoutSecond"},
+		{everyFiveMinutes + "\nIdleTimeout: 1m", ""},
+		{everyFiveMinutes + "\nReplicasMin: 1", ""},
+		{`Schedules: [{"Schedule":"*/10 * * * *","Path":"/"},{"Schedule":"5-55/10 * * * *","Path":"/"}]`, "never sleeps"},
+		{`Schedules: [{"Schedule":"0,1 3 * * *","Path":"/"}]`, ""},
+	} {
+		annotations := annotationsOfLines(c[0])
+		problems, warnings := Review("shop", annotations)
+		if got := strings.Join(warnings, "\n"); !strings.Contains(got, c[1]) || (got == "") != (c[1] == "") {
+			t.Errorf("%s: got %q, want %q", c[0], got, c[1])
+		}
+		if others := append(problems.Strings(), Warnings("shop", annotations)...); len(others) > 0 {
+			t.Errorf("%s: %q", c[0], others)
+		}
+	}
+}
+
+func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
+	want := []ScheduledCall{{Schedule: "0 3 * * *", TimeZone: "UTC", Method: "POST", Path: "/a?b=c"}}
+	for _, c := range [][2]string{
+		{`"Schedule":"61 * * * *"`, "minute"},
+		{`"Schedule":null`, "cron expression"},
+		{`"TimeZone":"Mars"`, "IANA"},
+		{`"TimeZon":"UTC"`, "the name TimeZone"},
+		{`"Path":"cleanup"`, "begins with /"},
+		{`"Path":"//example.com/"`, "begins with /"},
+		{`"Path":"/a\r\nb"`, "percent-encoded"},
+		{`"Path":"/%zz"`, "percent-encoded"},
+		{`"Method":"CONNECT"`, "one of POST"},
+		{`"Since":"today"`, "a time"},
+		{`"ConcurrencyPolicy":"Allow"`, "Forbid"},
+		{`"Headers":{"Authorization":"secret"}`, "no headers"},
+	} {
+		annotations := annotationsOfLines(
+			`Schedules: [{"Schedule":"@daily","Path":"/x",` + c[0] + `},{"schedule":"0 3 * * *","path":"/a?b=c"}]`)
+		spec, problems := Parse("shop", annotations)
+		if len(problems) > 0 || !slices.Equal(spec.ScheduledCalls, want) {
+			t.Errorf("%s: %v, %v", c[0], spec.ScheduledCalls, problems)
+		}
+		problems, _ = Review("shop", annotations)
+		got := strings.Join(Warnings("shop", annotations), "\n")
+		if !strings.Contains(got, c[1]) || strings.Contains(got, "secret") || got != problems.Error() {
+			t.Errorf("%s: warning %q and problem %q, want %q", c[0], got, problems, c[1])
+		}
+	}
+}
+
+func TestSchedulesWithoutEffectAreReported(t *testing.T) {
+	for _, c := range [][2]string{
+		{`Schedules: [{"Schedule":"@daily","Args":["a"]}]`, "needs a Path"},
+		{`Schedules: {"Default":{"WakeUp":["08:00"]}}`, "use SlimFaas/Schedule"},
+		{`Schedules: [{"Schedule":"@daily","Path":"/"},]`, "a JSON array"},
+		{`Schedules: [{"Schedule":"@daily","Path":"/"}]` + "\nListen: 5432/tcp", "only TCP ports"},
+		{`Schedule: [{"Schedule":"@daily","Path":"/"}]`, "use SlimFaas/Schedules"},
+		{`Schedule: {"Schedule":"0 3 * * *","Path":"/"}`, "use SlimFaas/Schedules"},
+	} {
+		spec, _ := Parse("shop", annotationsOfLines(c[0]))
+		got := strings.Join(Warnings("shop", annotationsOfLines(c[0])), "\n")
+		if len(spec.ScheduledCalls) > 0 || !strings.Contains(got, c[1]) {
+			t.Errorf("%s: %v and %q, want %q", c[0], spec.ScheduledCalls, got, c[1])
+		}
+	}
+}
+
+func TestShortNameOfIdleTimeout(t *testing.T) {
+	for _, c := range []struct {
+		lines             string
+		seconds, warnings int
+	}{
+		{"IdleTimeout: 2m", 120, 0},
+		{"IdleTimeout: 0", 0, 0},
+		{"IdleTimeout: never", 300, 1},
+		{"IdleTimeout: 2m\nTimeoutSecondBeforeSetReplicasMin: 300", 300, 1},
+		{"IdleTimeout: 2m\nTimeoutSecondBeforeSetReplicasMin: 120", 120, 0},
+	} {
+		spec, problems := Parse("shop", annotationsOfLines(c.lines))
+		warnings := Warnings("shop", annotationsOfLines(c.lines))
+		if spec.TimeoutSecondBeforeSetReplicasMin != c.seconds || len(problems) > 0 || len(warnings) != c.warnings {
+			t.Errorf("%s: %d, %v, %q", c.lines, spec.TimeoutSecondBeforeSetReplicasMin, problems, warnings)
+		}
+	}
+}
+
+func TestNoWakePathWithStatus(t *testing.T) {
+	spec, _ := Parse("shop", annotationsOfLines("NoWakePaths: /Health=200,GET:/ping=204,/mcp=503,/old,/orders;v=200"))
+	for _, c := range []struct {
+		method, path string
+		wakes        bool
+		status       int
+	}{
+		{"GET", "/health", false, 200},
+		{"HEAD", "/health/live", false, 200},
+		{"POST", "/health", false, 0},
+		{"GET", "/healthy-recipes", true, 0},
+		{"GET", "/ping", false, 204},
+		{"HEAD", "/ping", true, 0},
+		{"GET", "/mcp", false, 0},
+		{"GET", "/mcp2", true, 0},
+		{"GET", "/older", false, 0},
+		{"GET", "/orders;v=200", false, 0},
+	} {
+		status := spec.AsleepStatusFor(c.method, c.path, "")
+		if wakes := spec.Wakes(c.method, c.path, ""); wakes != c.wakes || status != c.status {
+			t.Errorf("%v: got %v, %d", c, wakes, status)
+		}
+	}
+}
