@@ -333,7 +333,7 @@ func (h *Handler) serveWithoutWake(
 	}
 	if !ok {
 		info.ExpectedUnavailable = true
-		writeAsleepResponse(w, r, info.Function)
+		writeAsleepResponse(w, r, info.Function, info.Subpath)
 		return
 	}
 	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil) // no session affinity

@@ -114,9 +114,9 @@ const headerAsleep = "SlimFaas-Asleep"
 // replica. If the function is able to start, requests that its annotations identify as uptime monitors get a
 // success status. All other requests get 503, so that crawlers and caches do not store this response as the
 // function's content.
-func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function) {
+func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function, path string) {
 	// status is the success status for an uptime monitor, or 0 for any other request.
-	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
+	status := f.Spec().AsleepStatusFor(r.Method, path, r.UserAgent())
 	title, message := "Function is asleep", " is asleep and starts when it is called.\n"
 	// Wanted is the desired number of replicas.
 	if f.Record().GetWanted() > 0 {

@@ -33,7 +33,7 @@ func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 		r := httptest.NewRequest(method, "/", nil)
 		r.Header.Set("User-Agent", agent)
 		w := httptest.NewRecorder()
-		writeAsleepResponse(w, r, f)
+		writeAsleepResponse(w, r, f, "/")
 		if markedAsleep := w.Header().Get("SlimFaas-Asleep") == "true"; w.Code != want || markedAsleep != (want < 300) {
 			t.Errorf("%s by %s: %d %v, want %d", method, agent, w.Code, w.Header(), want)
 		}
