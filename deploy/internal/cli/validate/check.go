@@ -125,6 +125,7 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 		r.checkNestedAnnotations(root, "")
 		project := newComposeProject(root)
 		r.checkComposeDependsOn(project)
+		r.checkComposeJobRetries(services)
 		r.checkComposeAliases(services)
 		r.checkComposeSettings(services)
 		r.checkComposeProject(project)
@@ -240,11 +241,12 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string, areKubernetesLabels
 			Line: n.Line, Name: name, Text: "it has SlimFaas annotations but is not a function: " + reason,
 		})
 	}
-	spec, problems := function.Parse(strings.ToLower(name), annotations)
+	problems, warnings := function.Review(strings.ToLower(name), annotations)
+	spec, _ := function.Parse(strings.ToLower(name), annotations)
 	r.checkPortClaims(n.Line, name, spec.Listen)
 	r.declarations = append(r.declarations, declaration{n.Line, strings.ToLower(name), &spec})
 	addFindings(true, problems.Strings()...)
-	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
+	addFindings(false, warnings...)
 	if warning := function.UnusedAllowFromWarning(annotations); warning != "" && r.isCompose {
 		addFindings(false, warning)
 	}
