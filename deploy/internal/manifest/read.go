@@ -224,8 +224,9 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
 	// The function is also served under the host name NAME.localhost, so that name is included in the check.
-	for _, text := range function.Warnings(f.key,
-		annotationsWithLocalhostName(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
+	_, warnings := function.Review(f.key,
+		annotationsWithLocalhostName(f.key, withoutSecrets(n.get("annotations"), out.Annotations)))
+	for _, text := range warnings {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}
 	if text := function.UnusedAllowFromWarning(out.Annotations); text != "" {
@@ -240,7 +241,8 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	} else if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that you start yourself)")
 	}
-	spec, problems := function.Parse(f.key, out.Annotations)
+	problems, _ := function.Review(f.key, out.Annotations)
+	spec, _ := function.Parse(f.key, out.Annotations)
 	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
 	out.Shutdown = b.readShutdown(n.get("shutdown"), keyPath+".shutdown", spec.TCPOnly)
 	out.SkipsWatch = !b.readBool(n.get("watch"), keyPath+".watch", true)
@@ -279,6 +281,7 @@ func withoutSecrets(n *node, annotations map[string]string) map[string]string {
 // annotation. It masks a value that came from a variable.
 func (b *manifestBuilder) annotationProblem(n *node, keyPath string, p function.Problem) Problem {
 	name, _, _ := strings.Cut(p.Key, ".") // a field of a JSON annotation follows the dot
+	name, _, _ = strings.Cut(name, "[")
 	valueNode := n.get("annotations").get(name)
 	if valueNode == nil {
 		valueNode = n
