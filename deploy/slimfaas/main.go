@@ -8,10 +8,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -41,12 +41,14 @@ func main() {
 		programMain()
 	}
 	// An installation on a laptop has no other executable with which to repair its queue.
-	if queueMain := mainByProgramName["queue"]; queueMain != nil && len(os.Args) > 1 && os.Args[1] == "queue" {
-		os.Args = os.Args[1:]
-		if len(os.Args) == 1 || strings.HasPrefix(os.Args[1], "-") {
-			os.Args = []string{"queue", "--help"} // instead of starting a node
+	if args, ok := cutQueueCommand(os.Args[1:]); ok && mainByProgramName["queue"] != nil {
+		args, err := locateQueue(context.Background(), args, os.Environ())
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "slimfaas:", err)
+			os.Exit(1)
 		}
-		queueMain()
+		os.Args = append([]string{"queue"}, args...)
+		mainByProgramName["queue"]()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}

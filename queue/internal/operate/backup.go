@@ -22,7 +22,10 @@ import (
 
 const backupHelp = `Copy everything that is committed when the command starts from the leader to FILE, with the
 installation ID, the index of the last entry and a checksum. The queue keeps serving. The backup
-contains payloads, so FILE is created readable only by its owner. It appears only when complete.
+contains payloads, so FILE is created readable only by its owner. It appears only when complete,
+so even with --force, a failed backup leaves the previous one in place.
+
+"slimfaas queue backup" finds the installation of "slimfaas up" by itself. For Kubernetes, add -n.
 
 With - as FILE, write to standard output. Then only exit status 0 shows that the backup is complete,
 and you must restrict access to it yourself. Verify a backup with "queue inspect FILE".
@@ -32,6 +35,7 @@ which is not changed, and print what is lost.
 
 Examples:
   queue backup queue.backup
+  queue backup -n slimfaas-system --force queue.backup
   (umask 077; queue backup - > queue.backup.new && mv queue.backup.new queue.backup)
   queue backup --salvage /data salvaged.backup
 `
@@ -61,25 +65,21 @@ func runBackup(ctx context.Context, inv *invocation) error {
 	if _, err := os.Stat(path); path != stdioPath && err == nil && !inv.force {
 		return fmt.Errorf("%s already exists; use --force to replace it", path)
 	}
+	if inv.namespace != "" && inv.salvageSource+inv.apiEndpoints != "" {
+		return usagef("-n cannot be combined with --api or --salvage")
+	}
 	if inv.salvageSource != "" {
 		return inv.salvageTo(path)
-	}
-	client, err := inv.newClient()
-	if err != nil {
-		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, inv.timeout)
 	defer cancel()
 	start := time.Now()
 	indicator := progress.Start(inv.Err, "Backing up")
-	var header backup.Header
 	summaryOut := inv.Out
 	if path == stdioPath {
 		summaryOut = inv.Err
-		header, err = backUpToStream(ctx, client, inv.Out, indicator)
-	} else {
-		header, err = backUpToFile(ctx, client, path, indicator)
 	}
+	header, err := inv.backUp(ctx, path, indicator)
 	indicator.Stop()
 	if err != nil {
 		return err
@@ -90,37 +90,51 @@ func runBackup(ctx context.Context, inv *invocation) error {
 	return nil
 }
 
-// backUpToFile downloads a backup into a temporary file and renames it to path when it is complete.
-func backUpToFile(
-	ctx context.Context, client *clusterClient, path string, indicator *progress.Indicator,
+// backUp copies a backup from the source that the flags select to path.
+func (inv *invocation) backUp(
+	ctx context.Context, path string, indicator *progress.Indicator,
 ) (header backup.Header, err error) {
-	partialPath := path + ".partial"
+	if inv.namespace != "" {
+		if path == stdioPath {
+			return inv.downloadWithKubectl(ctx, inv.Out)
+		}
+		return saveBackup(path, func(f io.Writer) (backup.Header, error) { return inv.downloadWithKubectl(ctx, f) })
+	}
+	client, err := inv.newClient()
+	if err != nil {
+		return header, err
+	}
+	if path == stdioPath {
+		return backUpToStream(ctx, client, inv.Out, indicator)
+	}
 	err = client.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
-	) (bool, error) {
-		f, err := os.OpenFile(partialPath, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-		if err != nil {
-			// The first result means "done": if it is true, retryOnLeader does not retry.
-			return true, fmt.Errorf("creating the backup file: %w", err)
-		}
-		header, err = downloadBackup(ctx, client, leader, f, indicator)
-		if err == nil {
-			err = f.Sync()
-			if err != nil {
-				err = fmt.Errorf("syncing the backup: %w", err)
-			}
-		}
-		if closeErr := f.Close(); err == nil && closeErr != nil {
-			err = fmt.Errorf("closing the backup: %w", closeErr)
-		}
+	) (done bool, err error) {
+		header, err = saveBackup(path, func(f io.Writer) (backup.Header, error) {
+			return downloadBackup(ctx, client, leader, f, indicator)
+		})
 		var rpcErr *connect.Error
 		return !errors.As(err, &rpcErr), err // retry only RPC errors, not local ones such as a full disk
 	})
+	return header, err
+}
+
+// saveBackup replaces the file at path only if download succeeds. Each run has its own temporary file, so that runs
+// that overlap cannot mix their bytes.
+func saveBackup(path string, download func(io.Writer) (backup.Header, error)) (backup.Header, error) {
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.partial")
 	if err != nil {
-		return header, errors.Join(err, os.RemoveAll(partialPath))
+		return backup.Header{}, fmt.Errorf("creating the backup file: %w", err)
 	}
-	if err := os.Rename(partialPath, path); err != nil {
-		return header, fmt.Errorf("renaming the backup file: %w", err)
+	header, err := download(f)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return header, errors.Join(err, os.Remove(f.Name()))
 	}
 	return header, syncDir(filepath.Dir(path))
 }

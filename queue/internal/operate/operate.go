@@ -82,7 +82,7 @@ type invocation struct {
 	// confirm a recovery.
 	apiEndpoints, secretsDir, dataDir, confirmedInstallationID, transferTarget string
 	jsonOutput, force, allowEvenVoters, printAsEnvValue, addAsNonVoter         bool
-	salvageSource                                                              string
+	salvageSource, namespace                                                   string
 	keepOldData                                                                bool
 	timeout                                                                    time.Duration
 }
@@ -193,6 +193,8 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 			"`name` of the voter to make leader (default: the most up-to-date voter)")
 	case "backup":
 		f.BoolVar(&inv.force, "force", false, "replace FILE if it exists")
+		f.StringVar(&inv.namespace, "namespace", "", "Kubernetes `namespace` of SlimFaas (requires kubectl)")
+		f.StringVar(&inv.namespace, "n", "", "short for --`namespace`")
 		f.StringVar(&inv.salvageSource, "salvage", "",
 			"save what is intact at this `path`: a damaged backup, or the data directory of a stopped node")
 	case "restore":
