@@ -28,6 +28,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/schedules"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -187,6 +188,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.backlog = backlog.NewSampler(a.node.View, a.nameResolver.PublicName)
 	a.node.OnChange(a.backlog.OnApplied)
 	hostService := hosts.New(adapter, a.functionTable, a.log)
+	scheduleService := schedules.New(schedules.Config{
+		Node: adapter, Table: a.functionTable, Names: a.nameResolver, AbsenceTimeout: c.OrphanDeadAfter, Log: a.log,
+	})
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
 		TokensByRole:       a.secrets.tokens,
@@ -206,6 +210,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 			return a.clusterClient.StreamLog(ctx, req, send)
 		},
 		ProcessStatus: a.processStatus, Streams: a.streams, Hosts: hostService, Backlog: &a.backlog.History,
+		Schedules: scheduleService,
 	})
 	// tablePull is the client TLS configuration for fetching the function table.
 	a.initTableFollower(linkTLS.tablePull)
@@ -232,6 +237,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(a.streams.RunAsLeader)
 	a.node.OnChange(service.NotifyHostChanges)
 	a.node.OnLeading(hostService.RunAsLeader)
+	a.node.OnLeading(scheduleService.RunAsLeader)
 	a.rpcServer = service
 
 	a.apiServer = serve.New(serve.Options{

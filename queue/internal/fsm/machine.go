@@ -34,7 +34,8 @@ type Machine struct {
 	scalerState
 	kinds [MaxKind + 1]kindInstance // indexed by Kind.Number
 	// callOwners holds the numbers of the kinds that implement CallOwner, in ascending order.
-	callOwners []uint8
+	callOwners   []uint8
+	callWatchers []uint8 // likewise for CallWatcher
 }
 
 // subsystem holds the handlers for one group of related commands and their records.
@@ -70,6 +71,9 @@ func New(kinds ...Kind) *Machine {
 	for number, k := range m.kinds {
 		if _, ok := k.state.(CallOwner); ok {
 			m.callOwners = append(m.callOwners, uint8(number))
+		}
+		if _, ok := k.state.(CallWatcher); ok {
+			m.callWatchers = append(m.callWatchers, uint8(number))
 		}
 	}
 	return m
@@ -141,6 +145,7 @@ func (a *applier) applyCommand(c raftcmd.Command) Result {
 // flush writes the records that are written once per entry.
 func (a *applier) flush() {
 	a.finishKinds()
+	a.notifyCallWatchers()
 	a.flushCalls()
 	a.putRecord(BucketMeta, metaKeyMachineMetadata, a.encodeMetadata())
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
@@ -16,7 +17,7 @@ import (
 
 // kinds lists the pluggable state machines that run beside the call queue. Register new ones here
 // (docs/development/extending.md).
-var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind, stream.Kind}
+var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind, stream.Kind, schedule.Kind}
 
 // ErrKindUnsupported means that a proposal was not submitted to Raft because a cluster member runs a release
 // that does not know the kind (pluggable state machine) of one of its commands.

@@ -26,6 +26,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/jobapi"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/schedules"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
@@ -170,6 +171,8 @@ type Config struct {
 	Backlog *backlog.History
 	// Hosts stores the host names of functions.
 	Hosts *hosts.Service
+	// Schedules describes the scheduled calls of functions.
+	Schedules *schedules.Service
 	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
 	// ClusterClient.StreamLog.
 	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error

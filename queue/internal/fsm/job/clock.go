@@ -9,11 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// scheduleRestartThresholdMs decides what happens to a job's cron schedule when the clock is set back. If the
+// RestartThresholdMs decides what happens to a job's cron schedule when the clock is set back. If the
 // time at which the schedule was last due is now at least this far in the future, the schedule restarts from
 // the corrected time. Otherwise it waits for the clock to catch up, so that it does not fire twice for the
 // same time. cron(8) uses the same threshold.
-const scheduleRestartThresholdMs = 3 * 60 * 60 * 1000
+const RestartThresholdMs = 3 * 60 * 60 * 1000
 
 // RewindClock implements fsm.ClockRewinder. It is called when log entry e has set the state machine's clock
 // back from fromUnixMs to e.NowUnixMs(). Schedules that were created or fired while the clock was ahead would
@@ -50,7 +50,7 @@ func wasSetByFastClock(schedule *wire.JobSchedule, nowMs, oldNowMs int64) bool {
 	lastDueMs := schedule.GetLastUnixMs()
 	// LastRun is the ID of the last run that the schedule started, and empty if there was none.
 	if len(schedule.GetLastRun()) > 0 {
-		return lastDueMs-nowMs >= scheduleRestartThresholdMs
+		return lastDueMs-nowMs >= RestartThresholdMs
 	}
 	// Before the first run, lastDueMs is either the creation time or a start time that the caller chose (the
 	// schedule's Since option), which must be preserved. The record does not say which. A time that the clock

@@ -1,0 +1,221 @@
+package schedules
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// retryInterval is the delay after a failed proposal.
+	retryInterval = time.Second
+	// maxCommandsPerProposal keeps a log entry small, even with the longest paths.
+	maxCommandsPerProposal = 100
+)
+
+// declared is an entry of a function in the table.
+type declared struct {
+	function.ScheduledCall
+	owner *table.Entry
+}
+
+// leader is the state of one period of leadership.
+type leader struct {
+	*Service
+	declared map[schedule.ID]declared
+	calendar job.Calendar
+	// undeclaredSince holds when this leader first found each stored schedule without its entry.
+	undeclaredSince map[schedule.ID]time.Time
+	// skipped holds each schedule's latest due time that was logged as skipped.
+	skipped map[schedule.ID]time.Time
+}
+
+// RunAsLeader makes the due calls until ctx is done. It sleeps while there are no schedules. Otherwise it starts afresh
+// every minute, like cron, and so follows a clock that was set or a laptop that was suspended.
+func (s *Service) RunAsLeader(ctx context.Context) {
+	if s.config.Table.WaitSynced(ctx) != nil {
+		return
+	}
+	l := leader{Service: s, skipped: map[schedule.ID]time.Time{}}
+	var loadedMinute time.Time // zero if the calendar must be loaded
+	for ctx.Err() == nil {
+		var err error
+		if minute := time.Now().Truncate(time.Minute); !minute.Equal(loadedMinute) {
+			loadedMinute = minute
+			err = l.load(ctx)
+		}
+		if err == nil {
+			err = l.fireDue(ctx)
+		}
+		nextPassAt := loadedMinute.Add(time.Minute)
+		if at := l.calendar.NextCheckAt(); !at.IsZero() && at.Before(nextPassAt) {
+			nextPassAt = at
+		}
+		var timer <-chan time.Time
+		if err != nil {
+			s.config.Log.Debug("scheduling calls failed; retrying", "err", err)
+			loadedMinute = time.Time{}
+			timer = time.After(retryInterval)
+		} else if len(l.declared)+len(l.undeclaredSince) > 0 {
+			timer = time.After(min(time.Until(nextPassAt), time.Minute))
+		}
+		select {
+		case <-timer:
+		case <-s.changed:
+			loadedMinute = time.Time{}
+		case <-ctx.Done():
+		}
+	}
+}
+
+// load brings the stored schedules in line with the function table, and builds the calendar from both.
+func (l *leader) load(ctx context.Context) error {
+	if err := l.config.Node.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	var stored map[schedule.ID]*wire.CallSchedule
+	l.config.Node.View(func(m *fsm.Machine) { stored = maps.Collect(fsm.StateOf[*schedule.State](m).All()) })
+	l.declared = map[schedule.ID]declared{}
+	isPresent := map[string]bool{}
+	for _, f := range l.config.Table.All() {
+		isPresent[ownerOf(f.Record)] = f.Err == nil
+		for _, entry := range entriesOf(f) {
+			l.declared[idOf(f.Record, entry)] = declared{entry, f}
+		}
+	}
+	commands := l.planRemovals(stored, isPresent)
+	l.calendar = job.Calendar{}
+	for id, d := range l.declared {
+		if stored[id] == nil {
+			stored[id] = &wire.CallSchedule{Owner: ownerOf(d.owner.Record), HandledUnixMs: time.Now().UnixMilli()}
+			commands = append(commands, schedule.EncodeCommand(&wire.CallScheduleCommand{
+				Schedule: id[:], Command: &wire.CallScheduleCommand_Add{Add: stored[id]},
+			}))
+		}
+		name := d.owner.Record.GetName()
+		times := job.Schedule{Schedule: d.Schedule, TimeZone: d.TimeZone, StartingDeadlineSeconds: &d.StartingDeadlineSeconds}
+		if err := l.calendar.Add(id, name, times, d.handledThrough(stored[id])); err != nil {
+			l.config.Log.Error("skipping unreadable scheduled call", "fn", name, "err", err)
+		}
+	}
+	// The node refuses these commands while a member is too old for them.
+	for batch := range slices.Chunk(commands, maxCommandsPerProposal) {
+		if _, _, err := l.config.Node.Propose(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// handledThrough returns the time after which due times still need a call.
+func (d declared) handledThrough(record *wire.CallSchedule) time.Time {
+	handled := time.UnixMilli(record.GetHandledUnixMs())
+	if start := d.Start(); !start.IsZero() && (len(record.GetLastCall()) == 0 || start.After(handled)) {
+		return start
+	}
+	return handled
+}
+
+// planRemovals removes the schedules that their functions no longer have. Those of a missing function stay for a
+// while, so that a due time is not lost while the function is redeployed.
+func (l *leader) planRemovals(
+	stored map[schedule.ID]*wire.CallSchedule, isPresent map[string]bool,
+) (commands []raftcmd.Command) {
+	undeclaredSince := map[schedule.ID]time.Time{}
+	for id, record := range stored {
+		if _, ok := l.declared[id]; ok {
+			continue
+		}
+		delete(l.skipped, id)
+		since, ok := l.undeclaredSince[id]
+		if !ok {
+			since = time.Now()
+		}
+		undeclaredSince[id] = since
+		isRemoved := isPresent[record.GetOwner()] || time.Since(since) >= l.config.AbsenceTimeout
+		if isRemoved && !schedule.HasUnfinishedCall(record) { // or restoring the entry would allow an overlap
+			commands = append(commands, schedule.EncodeCommand(&wire.CallScheduleCommand{
+				Schedule: id[:], Command: &wire.CallScheduleCommand_Remove{Remove: true},
+			}))
+		}
+	}
+	l.undeclaredSince = undeclaredSince
+	return commands
+}
+
+// fireDue enqueues the calls of a batch of due schedules. The calendar offers those again that have to wait.
+func (l *leader) fireDue(ctx context.Context) error {
+	due, missed := l.calendar.TakeDue(time.Now(), maxCommandsPerProposal)
+	for _, d := range missed {
+		if !l.skipped[d.ID].Equal(d.Instant) {
+			l.skipped[d.ID] = d.Instant
+			l.config.Log.Warn("scheduled call skipped: StartingDeadlineSeconds exceeded", "fn", d.Job, "due", d.Instant)
+		}
+	}
+	l.config.Node.View(func(m *fsm.Machine) {
+		l.config.Names.LoadHomeNamespace(m)
+		state := fsm.StateOf[*schedule.State](m)
+		due = slices.DeleteFunc(due, func(d job.DueSchedule) bool { return schedule.HasUnfinishedCall(state.Get(d.ID)) })
+	})
+	due = slices.DeleteFunc(due, func(d job.DueSchedule) bool { return l.obstacle(l.declared[d.ID].owner.Record) != "" })
+	if len(due) == 0 {
+		return nil
+	}
+	commands := make([]raftcmd.Command, len(due))
+	for i, d := range due {
+		fire, err := l.buildCall(l.declared[d.ID], d.Instant)
+		if err != nil {
+			return err
+		}
+		commands[i] = schedule.EncodeCommand(&wire.CallScheduleCommand{
+			Schedule: d.ID[:], Command: &wire.CallScheduleCommand_Fire{Fire: fire},
+		})
+	}
+	results, _, err := l.config.Node.Propose(ctx, commands)
+	if err != nil {
+		return err
+	}
+	for i, d := range due {
+		if results[i].Code == fsm.OK {
+			l.calendar.MarkFired(d)
+		}
+	}
+	return nil
+}
+
+// buildCall returns the call that an internal caller would submit for an entry.
+func (l *leader) buildCall(d declared, dueAt time.Time) (*wire.CallScheduleFire, error) {
+	id, err := callid.New()
+	if err != nil {
+		return nil, err
+	}
+	record := d.owner.Record
+	fire := &wire.CallScheduleFire{
+		DueUnixMs: dueAt.UnixMilli(), Call: id[:],
+		Function: l.config.Names.StoredName(record.GetName(), record.GetWorkload()),
+	}
+	path, query, _ := strings.Cut(d.Path, "?")
+	request := &wire.StoredRequest{Method: d.Method, Path: path, Query: query, Project: record.GetProject()}
+	fire.Payload, err = proto.Marshal(request)
+	if err == nil { // the path's visibility decides who may read or cancel the call
+		fire.Attributes, err = proto.Marshal(&wire.CallAttributes{Path: path})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encoding a scheduled call: %w", err)
+	}
+	return fire, nil
+}

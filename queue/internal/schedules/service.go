@@ -1,0 +1,138 @@
+// Package schedules makes the scheduled calls of functions. It runs on the queue's leader, which reads the entries
+// from the function table, so a due time needs neither a leading scaler nor the permission to run jobs.
+package schedules
+
+import (
+	"context"
+	"crypto/sha256"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Node is the part of the Raft node that a Service uses.
+type Node interface {
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
+	ReadBarrier(ctx context.Context) error
+	View(read func(*fsm.Machine))
+	KindVersion(kind string) uint8
+	CallRejectionReason() string
+}
+
+// Config configures a Service.
+type Config struct {
+	Node  Node
+	Table *table.Table // must still be empty
+	Names *naming.Resolver
+	// AbsenceTimeout is how long a function may be missing from the table before its schedules are forgotten.
+	AbsenceTimeout time.Duration
+	Log            *slog.Logger
+}
+
+// Service makes and describes scheduled calls.
+type Service struct {
+	config  Config
+	changed notify.Signal
+}
+
+// New returns a Service that follows the function table.
+func New(c Config) *Service {
+	s := &Service{config: c, changed: notify.NewSignal()}
+	known := map[string][]function.ScheduledCall{} // the table calls its listeners one at a time
+	c.Table.OnChange(func(e *table.Entry) {
+		name := e.Record.GetName()
+		entries := entriesOf(e)
+		if slices.Equal(known[name], entries) {
+			return
+		}
+		known[name] = entries
+		if len(entries) == 0 {
+			delete(known, name)
+		}
+		s.changed.Send()
+	})
+	return s
+}
+
+func entriesOf(e *table.Entry) []function.ScheduledCall {
+	if e.Spec == nil || e.Record.GetDeleted() || e.Record.GetKind() == wire.KindWorker {
+		return nil
+	}
+	return e.Spec.ScheduledCalls
+}
+
+// ownerOf identifies a function, however many namespaces are watched. A namesake in another project is another one.
+func ownerOf(record *wire.FunctionRecord) string {
+	if workload := record.GetWorkload(); workload != "" {
+		return workload
+	}
+	return record.GetName() + " " + record.GetProject()
+}
+
+func idOf(record *wire.FunctionRecord, entry function.ScheduledCall) schedule.ID {
+	sum := sha256.Sum256([]byte(ownerOf(record) + "\x00" + entry.Key()))
+	return schedule.ID(sum[:])
+}
+
+// obstacle returns why no call can be stored for a function now, or "".
+func (s *Service) obstacle(record *wire.FunctionRecord) string {
+	if s.config.Node.KindVersion(schedule.Kind.Name) == 0 {
+		return "no calls are made until every queue node is upgraded"
+	}
+	if reason := s.config.Node.CallRejectionReason(); reason != "" {
+		return reason
+	}
+	return s.config.Names.HoldReason(record)
+}
+
+// Describe returns the schedules of the named function, in the order of its annotation.
+func (s *Service) Describe(ctx context.Context, name string) ([]callview.Schedule, error) {
+	if err := s.config.Node.ReadBarrier(ctx); err != nil {
+		return nil, err
+	}
+	f, ok := s.config.Table.Get(name)
+	if !ok {
+		return nil, nil
+	}
+	var views []callview.Schedule
+	now := time.Now()
+	for _, entry := range entriesOf(f) {
+		view := callview.NewSchedule(entry, now)
+		view.Problem = s.obstacle(f.Record)
+		view.Last = s.describeLastCall(idOf(f.Record, entry), entry.Next(now).Location())
+		views = append(views, view)
+	}
+	return views, nil
+}
+
+func (s *Service) describeLastCall(id schedule.ID, zone *time.Location) (last *callview.ScheduledCall) {
+	s.config.Node.View(func(m *fsm.Machine) {
+		record := fsm.StateOf[*schedule.State](m).Get(id)
+		if len(record.GetLastCall()) == 0 {
+			return
+		}
+		result := record.GetResult()
+		if call, ok := m.Call(raftcmd.ID(record.GetLastCall())); ok {
+			result = schedule.ResultOf(&call)
+		}
+		last = &callview.ScheduledCall{
+			ID:         callid.ID(record.GetLastCall()).String(),
+			DueAt:      time.UnixMilli(record.GetHandledUnixMs()).In(zone).Format(time.RFC3339),
+			State:      callview.States[wire.CallState(result.GetState())],
+			LastStatus: result.GetStatus(),
+			LastError:  string(result.GetError()),
+		}
+	})
+	return last
+}
