@@ -51,6 +51,8 @@ type Queue interface {
 	DeleteWorkerNames(ctx context.Context, names []string) error
 	// ReleaseHost deletes the reservation of a host name.
 	ReleaseHost(context.Context, hosts.Reservation) error
+	// ListCallSchedules returns a function's schedules with their latest calls.
+	ListCallSchedules(ctx context.Context, function string) ([]callview.Schedule, error)
 }
 
 // request is an operator's request. The route handlers are its methods.
@@ -66,7 +68,7 @@ type route struct {
 	// fails the RPC, so that the edge can try another node.
 	handle func(request, context.Context) (any, error)
 	// responseType is a zero value of the response's type, from which Surface lists the JSON fields. It is
-	// nil for a route that always fails.
+	// nil for a route that always fails, or that only edges use.
 	responseType any
 }
 
@@ -86,8 +88,14 @@ var routes = map[string]route{
 	"DELETE /hosts/{}":              {request.releaseHost, reservedHost{}},
 	"GET /savings":                  {request.getSavings, stats.Savings{}},
 	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
+	"GET /schedules/{}":             {request.listCallSchedules, nil},
 	"GET /workers":                  {request.listWorkerNames, []workerName{}},
 	"DELETE /workers/{}":            {request.deleteWorkerNames, deleteNamesResponse{}},
+}
+
+// listCallSchedules supplies a part of GET /explain/{function}.
+func (r request) listCallSchedules(ctx context.Context) (any, error) {
+	return r.ListCallSchedules(ctx, r.function)
 }
 
 // Surface returns one line for each JSON field of each response. Package surface collects such lines into an
