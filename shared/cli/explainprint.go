@@ -135,6 +135,7 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	rows.add("Depends on", cmp.Or(strings.Join(result.Inputs.DependsOn, ", "), "none"))
 	rows.add("Wake group", result.Inputs.WakeGroup)
 	rows.add("Wakes at", result.Inputs.WakeSchedule)
+	rows.add("Scheduled", result.describeSchedules()...)
 	rows.add("Next", next)
 	return rows
 }

@@ -1,6 +1,7 @@
 package procstatus
 
 import (
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/portview"
 )
@@ -66,6 +67,8 @@ type Explanation struct {
 	// RateLimit and OrderingKeys describe what holds back async calls, if anything does.
 	RateLimit    string   `json:"RateLimit,omitempty"`
 	OrderingKeys []string `json:"OrderingKeys,omitempty"`
+	// Schedules are the valid entries of SlimFaas/Schedules.
+	Schedules []callview.Schedule `json:"Schedules,omitempty"`
 }
 
 // ReplicaCounts counts a function's replicas. Requested is the number requested from the orchestrator, and

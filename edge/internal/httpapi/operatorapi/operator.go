@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
@@ -59,6 +60,8 @@ type Routes struct {
 	FetchQueueStats func(context.Context) (*wire.DemandReport, error)
 	// ListStreams returns all streams with their subscriptions.
 	ListStreams func(context.Context) ([]streams.Stream, error)
+	// ListCallSchedules returns a function's schedules with their latest calls.
+	ListCallSchedules func(ctx context.Context, function string) ([]callview.Schedule, error)
 	// PublicListener is the address of the public listener, without a host name.
 	PublicListener procstatus.Address
 	Log            *slog.Logger
@@ -137,6 +140,7 @@ func (o Routes) completeExplanation(ctx context.Context, name string, explanatio
 	return procstatus.Edit(explanation, func(e *procstatus.Explanation) {
 		o.addStreamWarnings(ctx, f, e)
 		o.addHeldBackCalls(ctx, f, e)
+		o.addSchedules(ctx, f, e)
 		o.addClients(ctx, f, e)
 	})
 }

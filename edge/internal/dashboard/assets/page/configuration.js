@@ -1,5 +1,6 @@
 import { html } from "./preact-htm.js";
 import { formatSeconds } from "./format.js";
+import { hashLink } from "./links.js";
 
 const code = (text) => text && html`<code>${text}</code>`;
 const visibility = (isPrivate) => (isPrivate ? "private" : "public");
@@ -17,6 +18,18 @@ function describePort({ Port, Service, Protocol, AllowFrom, AllowNamespace, Open
   return `${Service ?? Port}/${Protocol}${notes && ` (${notes})`}`;
 }
 
+const dueTime = (at) => at.slice(0, 16).replace("T", " ");
+
+function describeSchedule({ Method, Path, Schedule, TimeZone, NextAt, Problem, Last }) {
+  const result = Last && join(Last.State, Last.LastError ?? Last.LastStatus);
+  // The queue soon forgets a call that has succeeded or was cancelled.
+  const link = Last && !/Succeeded|Cancelled/.test(Last.State) && html`<a href=${hashLink({ c: Last.Id })}>${result}</a>`;
+  return html`${code(`${Method} ${Path}`)} at ${code(Schedule)}
+    ${NextAt && html`<div>Next: ${dueTime(NextAt)} ${TimeZone}</div>`}
+    ${Last && html`<div>Last: ${link || result} (${dueTime(Last.DueAt)})</div>`}
+    <div>${Problem}</div>`;
+}
+
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
 // of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
 function listSettings(s, explanation, noCalls) {
@@ -30,6 +43,7 @@ function listSettings(s, explanation, noCalls) {
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
     ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
+    ...(explanation?.Schedules ?? []).map((entry) => ["Scheduled call", describeSchedule(entry), "Schedules"]),
     ["Idle check", code(explanation?.IdleCheck?.Rule), "IdleCheck"],
     ["Stream idle timeout", s.StreamIdleTimeoutSeconds ? formatSeconds(s.StreamIdleTimeoutSeconds) : "none",
       "StreamIdleTimeout"],

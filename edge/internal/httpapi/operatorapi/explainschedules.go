@@ -1,0 +1,35 @@
+package operatorapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+)
+
+// addSchedules adds a function's scheduled calls to the scaler's explanation.
+func (o Routes) addSchedules(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+	entries := f.Spec().ScheduledCalls
+	if len(entries) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
+	defer cancel()
+	var err error
+	if e.Schedules, err = o.ListCallSchedules(ctx, f.Name()); err == nil {
+		return
+	}
+	problem := "the queue does not respond, so the last result is unknown"
+	if errors.Is(err, queueclient.ErrLeaderTooOld) {
+		problem = "no calls are made until every queue node is upgraded"
+	}
+	for _, entry := range entries {
+		schedule := callview.NewSchedule(entry, time.Now())
+		schedule.Problem = problem
+		e.Schedules = append(e.Schedules, schedule)
+	}
+}
