@@ -182,6 +182,7 @@ func (a *App) buildServers() {
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)
 		},
+		ListCallSchedules: a.queueClient.ListCallSchedules,
 	})
 	operatorapi.RegisterQueue(api, operatorapi.QueueRoutes{
 		SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log,
