@@ -42,6 +42,11 @@ func TestViews(t *testing.T) {
   mailer:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
+  tidy:
+    command: [%[1]q]
+    annotations:
+      SlimFaas/Schedules: {Schedule: 0 3 1 1 *, TimeZone: Asia/Tokyo, Since: "2020-01-01T00:00:00Z", Method: GET,
+        Path: /hello/x}
   shipping:
     command: [%[1]q]
     annotations:
@@ -68,11 +73,18 @@ func TestViews(t *testing.T) {
 		{"postponed calls", "#f=mailer", testPostponedCalls},
 		{"dead letter", "#f=billing", testDeadLetterResponse},
 		{"ordering", "#f=shipping", testBlockedKey},
+		{"scheduled call", "#f=tidy", testScheduledCall},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			part.run(t, c.With(t), browser{t, b.ctx}.openDashboard(dashboardURL(c, 0)+"/"+part.urlFragment))
 		})
 	}
+}
+
+func testScheduledCall(_ *testing.T, _ *cluster.Cluster, page tab) {
+	page.waitFor("the next time and the last result are shown",
+		jsPageContains("-01-01 03:00 Asia/Tokyo")+" && "+jsPageContains("Last: Succeeded, 200"))
+	page.checkAccessibility("a scheduled call")
 }
 
 func testJobsTable(t *testing.T, page tab, repaired string) {

@@ -119,8 +119,9 @@ export class FunctionDetails extends Component {
     try {
       const explanation = await request("GET", `explain/${Name}`);
       this.setState({ explanation: { ...explanation, requestedAt }, explainError: "" });
-      // The stream does not report when these end.
-      mustPoll = explanation.Restarting || explanation.Restart?.State === "Running" || explanation.Facts.Override;
+      // The stream does not report when these change.
+      const isRestarting = explanation.Restarting || explanation.Restart?.State === "Running";
+      mustPoll = isRestarting || explanation.Facts.Override || explanation.Schedules;
     } catch (error) {
       this.setState({ explainError: error.message });
     }
