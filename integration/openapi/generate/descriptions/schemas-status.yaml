@@ -178,6 +178,27 @@ schemas:
       RateLimit: The rate limit of async calls and when their backlog will be done, in words.
       OrderingKeys: Up to three ordering keys for which calls wait, each with the call that holds it, in words.
       Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
+      Schedules: The function's scheduled calls.
+  CallSchedule:
+    go: shared/callview.Schedule
+    text: An entry of a function's `SlimFaas/Schedules`.
+    fields:
+      Schedule: The cron expression.
+      TimeZone: The IANA time zone of the expression.
+      Method: The method of the call.
+      Path: The path of the call, with its query.
+      NextAt: The next due time, with the offset of the time zone.
+      Problem: Why no call can be made now, or why the last result is unknown.
+      Last: The latest call, if there was one.
+  ScheduledCall:
+    go: shared/callview.ScheduledCall
+    text: The latest call of a schedule. It is kept after the call's own status has expired.
+    fields:
+      Id: The ID of the async call.
+      DueAt: The due time, with the offset of the schedule's time zone.
+      State: The state of the async call.
+      LastStatus: The HTTP status of the latest attempt.
+      LastError: Why the latest attempt failed.
   Cut:
     go: shared/procstatus.Cut
     text: Work that was ended in order to stop a replica.
