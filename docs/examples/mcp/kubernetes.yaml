@@ -14,7 +14,7 @@ spec:
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
         # A client that only listens for events does not keep it awake.
-        SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
+        SlimFaas/NoWakePaths: GET:/mcp=503,header:Mcp-Method=subscriptions/listen
     spec:
       containers:
         - name: mcp

@@ -16,4 +16,4 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: mcp.localhost
       # A client that only listens for events does not keep it awake.
-      SlimFaas/NoWakePaths: GET:/mcp,header:Mcp-Method=subscriptions/listen
+      SlimFaas/NoWakePaths: GET:/mcp=503,header:Mcp-Method=subscriptions/listen

@@ -32,7 +32,7 @@ services:
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
       SlimFaas/WaitingPage: "true"
-      SlimFaas/NoWakePaths: /rest/push,/healthz
+      SlimFaas/NoWakePaths: /rest/push=503,/healthz=503
     networks: [slimfaas]
 
 volumes: {db: {}, settings: {}}

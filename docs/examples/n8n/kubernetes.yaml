@@ -57,7 +57,7 @@ spec:
         SlimFaas/Host: n8n.example.com
         SlimFaas/DependsOn: postgres
         SlimFaas/WaitingPage: "true"
-        SlimFaas/NoWakePaths: /rest/push,/healthz
+        SlimFaas/NoWakePaths: /rest/push=503,/healthz=503
     spec:
       securityContext: {fsGroup: 1000}
       containers:

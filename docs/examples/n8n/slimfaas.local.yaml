@@ -41,4 +41,4 @@ functions:
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
       SlimFaas/WaitingPage: "true"
-      SlimFaas/NoWakePaths: /rest/push,/healthz
+      SlimFaas/NoWakePaths: /rest/push=503,/healthz=503

@@ -11,7 +11,7 @@ services:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: nodered.localhost
       SlimFaas/WaitingPage: "true"
-      SlimFaas/NoWakePaths: /comms
+      SlimFaas/NoWakePaths: /comms=503
     networks: [slimfaas]
 
 volumes: {flows: {}}

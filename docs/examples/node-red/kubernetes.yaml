@@ -19,7 +19,7 @@ spec:
         SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
         SlimFaas/Host: nodered.example.com
         SlimFaas/WaitingPage: "true"
-        SlimFaas/NoWakePaths: /comms
+        SlimFaas/NoWakePaths: /comms=503
     spec:
       securityContext: {fsGroup: 1000}
       containers:

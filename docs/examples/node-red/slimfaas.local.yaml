@@ -15,4 +15,4 @@ functions:
       SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
       SlimFaas/Host: nodered.localhost
       SlimFaas/WaitingPage: "true"
-      SlimFaas/NoWakePaths: /comms
+      SlimFaas/NoWakePaths: /comms=503
