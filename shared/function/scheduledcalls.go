@@ -157,7 +157,7 @@ func readScheduledCall(entry section) ScheduledCall {
 	if zoneErr := (*cron.ZoneError)(nil); errors.As(err, &zoneErr) {
 		reject("TimeZone", call.TimeZone, "an IANA time zone, such as Europe/Paris")
 	} else if err != nil {
-		reject("Schedule", call.Schedule, "a cron expression such as 0 3 * * * ("+truncate(err.Error())+")")
+		reject("Schedule", call.Schedule, fmt.Sprintf("a cron expression such as 0 3 * * * (%.250s)", err))
 	}
 	if !isRequestTarget(call.Path) {
 		reject("Path", call.Path, fmt.Sprintf("a percent-encoded path of at most %d bytes that begins with /, "+
