@@ -11,7 +11,7 @@ import (
 )
 
 // Review checks annotations before they are deployed. Its problems include the invalid values that a running function
-// only warns of. Its warnings include valid settings with a surprising effect, which a running function does not report.
+// only warns of. Its warnings include valid settings with a surprising effect, which only it reports.
 func Review(name string, annotations map[string]string) (Problems, []string) {
 	spec, diag := diagnose(name, annotations)
 	a := annotationSet{annotations, diag}

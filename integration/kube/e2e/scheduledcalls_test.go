@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/slimfaas/slimfaas/shared/testkit"
+	"time"
 )
 
 func TestScheduledCallReachesPrivateFunction(t *testing.T) {
@@ -17,12 +16,8 @@ func TestScheduledCallReachesPrivateFunction(t *testing.T) {
 	applyManifest(t, functionManifest("Deployment", "nightly", "IdleTimeout", "1s", "DefaultVisibility", "Private",
 		"Schedules", `[{"Schedule":"@yearly","Since":"2020-01-01T00:00:00Z","Method":"GET","Path":"/hello/x"}]`))
 	t.Cleanup(func() { kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/nightly") })
-	eventually(t, testkit.Deadline, "the call succeeds, and the function sleeps", func() error {
-		output, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deployment/slimfaas-edge", "--",
-			"/edge", "explain", "nightly")
-		if err != nil {
-			return err
-		}
+	eventually(t, 2*time.Minute, "the call succeeds, and the function sleeps", func() error {
+		output := edgeExplainOutput(t, "nightly")
 		if desired, _ := replicaCounts(t, "deployment", "nightly"); desired > 0 || !strings.Contains(output, "Succeeded") {
 			return fmt.Errorf("explain shows: %s", output)
 		}

@@ -178,7 +178,8 @@ func TestUnfinishedCallHoldsBackAllButTheLatestTime(t *testing.T) {
 		f.apply(raftcmd.Redrive{DeadLetterSelector: selector})
 		f.callsAfter(time.Hour, 1)
 		f.apply(raftcmd.Purge{DeadLetterSelector: selector})
-		if last := f.describe().Last; last.State != "Dead" || last.LastError != "failed" || last.DueAt != "2000-01-01T05:00:00Z" {
+		last := f.describe().Last
+		if last.State != "Dead" || last.LastError != "failed" || last.DueAt != "2000-01-01T05:00:00Z" {
 			f.t.Errorf("after the call is gone, the result is %+v", last)
 		}
 	})
