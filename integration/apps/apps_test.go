@@ -140,7 +140,7 @@ func startExample(t *testing.T, dir string, idleSeconds map[string]int) *example
 	t.Helper()
 	var overlay strings.Builder
 	for function, seconds := range idleSeconds {
-		fmt.Fprintf(&overlay, "  %s: {annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"%d\"}}\n",
+		fmt.Fprintf(&overlay, "  %s: {annotations: {SlimFaas/IdleTimeout: \"%d\"}}\n",
 			function, seconds)
 	}
 	c := cluster.Start(t, cluster.Options{

@@ -12,7 +12,7 @@ intro: |
     shop:
       command: node server.js
       annotations:
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: 10m
+        SlimFaas/IdleTimeout: 10m
         SlimFaas/DependsOn: cache
     cache:
       command: redis-server --bind 127.0.0.1 --port 6380

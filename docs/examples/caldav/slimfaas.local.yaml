@@ -13,7 +13,7 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: calendar.localhost
 
   # Served under a path prefix. URLs in CalDAV responses start with SCRIPT_NAME, so request paths must too.
@@ -24,6 +24,6 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/KeepPrefix: "true"
       SlimFaas/PreserveHost: "true"

@@ -7,7 +7,7 @@ services:
     volumes: ["./webapps:/usr/local/tomcat/webapps", "./conf/context.xml:/usr/local/tomcat/conf/context.xml:ro"]
     labels:
       SlimFaas/Function: "true"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: tomcat.localhost
     networks: [slimfaas]
 

@@ -11,7 +11,7 @@ spec:
       labels: {app: tomcat}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
         SlimFaas/Host: app.example.com
     spec:
       containers:

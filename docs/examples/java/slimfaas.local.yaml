@@ -15,5 +15,5 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: tomcat.localhost

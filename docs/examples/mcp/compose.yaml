@@ -7,7 +7,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasAtStart: "2"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: mcp.localhost
       # A client that only listens for events does not keep it awake.
       SlimFaas/NoWakePaths: GET:/mcp=503,header:Mcp-Method=subscriptions/listen

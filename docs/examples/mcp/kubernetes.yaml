@@ -10,7 +10,7 @@ spec:
       labels: {app: mcp}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
         SlimFaas/ReplicasAtStart: "2"
         SlimFaas/Host: mcp.example.com
         # A client that only listens for events does not keep it awake.

@@ -13,7 +13,7 @@ functions:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
       SlimFaas/ReplicasAtStart: "2"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: mcp.localhost
       # A client that only listens for events does not keep it awake.
       SlimFaas/NoWakePaths: GET:/mcp=503,header:Mcp-Method=subscriptions/listen

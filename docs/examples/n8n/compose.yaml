@@ -10,7 +10,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/DefaultVisibility: Private
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
     networks: [slimfaas]
 
   n8n:
@@ -28,7 +28,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/Health: '{"path": "/signin", "headers": {"Accept": "text/html"}, "contains": "n8n.io"}'
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
       SlimFaas/WaitingPage: "true"

@@ -22,7 +22,7 @@ spec:
       annotations:
         SlimFaas/Function: "true"
         SlimFaas/DefaultVisibility: Private
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
     spec:
       containers:
         - name: postgres
@@ -53,7 +53,7 @@ spec:
       labels: {app: n8n}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
         SlimFaas/Host: n8n.example.com
         SlimFaas/DependsOn: postgres
         SlimFaas/WaitingPage: "true"

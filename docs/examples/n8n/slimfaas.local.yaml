@@ -15,7 +15,7 @@ functions:
       SlimFaas/ReplicasMin: "0"
       SlimFaas/Port: "36391"
       SlimFaas/DefaultVisibility: Private
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
 
   n8n:
     command: [node_modules/.bin/n8n, start]
@@ -37,7 +37,7 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/DependsOn: postgres
       SlimFaas/Host: n8n.localhost
       SlimFaas/WaitingPage: "true"

@@ -8,7 +8,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/Health: '{"path": "/", "successThreshold": 3}' # flows start shortly after the editor is served
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: nodered.localhost
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /comms=503

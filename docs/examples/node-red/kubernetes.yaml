@@ -16,7 +16,7 @@ spec:
       labels: {app: nodered}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
         SlimFaas/Host: nodered.example.com
         SlimFaas/WaitingPage: "true"
         SlimFaas/NoWakePaths: /comms=503

@@ -12,7 +12,7 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: nodered.localhost
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /comms=503

@@ -5,7 +5,7 @@ services:
     build: .
     labels:
       SlimFaas/Function: "true"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
     networks: [slimfaas]
 
 networks:

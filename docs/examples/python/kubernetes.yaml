@@ -9,7 +9,7 @@ spec:
       labels: {app: hello}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
     spec:
       containers:
         - name: hello

@@ -8,7 +8,7 @@ services:
     volumes: ["images:/var/lib/registry"]
     labels:
       SlimFaas/Function: "true"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: reg.localhost
       SlimFaas/MaxBodySize: 10Gi
     networks: [slimfaas]

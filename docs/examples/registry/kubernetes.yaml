@@ -16,7 +16,7 @@ spec:
       labels: {app: registry}
       annotations:
         SlimFaas/Function: "true"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
         SlimFaas/Host: reg.example.com
         SlimFaas/MaxBodySize: 10Gi # per image layer
     spec:

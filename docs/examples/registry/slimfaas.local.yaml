@@ -13,6 +13,6 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: reg.localhost
       SlimFaas/MaxBodySize: 10Gi # per image layer

@@ -14,6 +14,6 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: s3.localhost
       SlimFaas/MaxBodySize: 5Gi

@@ -13,7 +13,7 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: shop.localhost
 
   # The same under a path prefix.
@@ -23,7 +23,7 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/KeepPrefix: "true"
 
   # The production build, served by Vite's preview server.
@@ -33,5 +33,5 @@ functions:
     annotations:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/KeepPrefix: "true"

@@ -10,7 +10,7 @@ services:
     labels:
       SlimFaas/Function: "true"
       SlimFaas/DefaultVisibility: Private
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
     networks: [slimfaas]
 
   wordpress:
@@ -21,7 +21,7 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/Host: wp.localhost
       SlimFaas/DependsOn: mariadb
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
     networks: [slimfaas]
 
 volumes: {db: {}, site: {}}

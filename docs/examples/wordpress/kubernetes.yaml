@@ -22,7 +22,7 @@ spec:
       annotations:
         SlimFaas/Function: "true"
         SlimFaas/DefaultVisibility: Private
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
     spec:
       containers:
         - name: mariadb
@@ -56,7 +56,7 @@ spec:
         SlimFaas/Function: "true"
         SlimFaas/Host: wp.example.com
         SlimFaas/DependsOn: mariadb
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+        SlimFaas/IdleTimeout: "60"
     spec:
       containers:
         - name: wordpress

@@ -14,7 +14,7 @@ functions:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
       SlimFaas/DefaultVisibility: Private
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
 
   # Served on its own host name.
   wordpress:
@@ -25,7 +25,7 @@ functions:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
       SlimFaas/DependsOn: mariadb
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/Host: wp.localhost
 
   # Served under a path prefix: WordPress "in a subdirectory".
@@ -37,6 +37,6 @@ functions:
       SlimFaas/Function: "true"
       SlimFaas/ReplicasMin: "0"
       SlimFaas/DependsOn: mariadb
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "60"
+      SlimFaas/IdleTimeout: "60"
       SlimFaas/KeepPrefix: "true"
       SlimFaas/PreserveHost: "true"

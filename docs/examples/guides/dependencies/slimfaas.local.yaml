@@ -4,10 +4,10 @@ functions:
     health: {tcp: true}
     annotations:
       SlimFaas/DependsOn: redis
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 2s
+      SlimFaas/IdleTimeout: 2s
   redis:
     command: redis-server --bind 127.0.0.1 --port 6380 --appendonly yes
     health: {tcp: true}
     annotations:
       SlimFaas/DefaultVisibility: Private
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 2s
+      SlimFaas/IdleTimeout: 2s

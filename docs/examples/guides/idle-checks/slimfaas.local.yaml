@@ -2,5 +2,5 @@ functions:
   indexer:
     command: node server.js
     annotations:
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1s
+      SlimFaas/IdleTimeout: 1s
       SlimFaas/IdleCheck: '{"path": "/status", "contains": "\"active\":0"}'

@@ -2,4 +2,4 @@ functions:
   shop:
     command: node server.js
     annotations:
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 3s
+      SlimFaas/IdleTimeout: 3s

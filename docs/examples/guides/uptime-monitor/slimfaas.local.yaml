@@ -2,5 +2,5 @@ functions:
   shop:
     command: node server.js
     annotations:
-      SlimFaas/TimeoutSecondBeforeSetReplicasMin: 2s
+      SlimFaas/IdleTimeout: 2s
       SlimFaas/NoWakeUserAgents: "UptimeRobot=200,Uptime-Kuma=200,AhrefsBot"
