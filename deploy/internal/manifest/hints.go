@@ -34,10 +34,10 @@ var (
 			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
 		"dependson depends dependencies needs requires after links": annotationHint(function.AnnotationDependsOn, "db,cache"),
 		"idletimeout idletimeoutseconds idle idletime sleep sleepafter scaledownafter cooldownperiod": annotationHint(
-			function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
+			function.AnnotationIdleTimeout, "300"),
 		"timeout timeoutseconds": "use health.startupTimeoutSeconds for the start or shutdown.timeoutSeconds for the " +
 			"stop; for the idle timeout, " +
-			annotationHint(function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
+			annotationHint(function.AnnotationIdleTimeout, "300"),
 		"replicas instances": annotationHint(function.AnnotationReplicasAtStart, "2"),
 		"minreplicas replicasmin mininstances minscale alwayson": annotationHint(function.AnnotationReplicasMin, "1"),
 		"maxreplicas replicasmax maxinstances maxscale scale": "use the annotation " + function.AnnotationScale +

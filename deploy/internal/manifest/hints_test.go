@@ -15,7 +15,7 @@ func TestKeysFromOtherToolsGetAHint(t *testing.T) {
 		{"functions", "env_file", "(use environmentFile)"},
 		{"functions", "dependsOn", "SlimFaas/DependsOn"},
 		{"functions", "depends_on", "SlimFaas/DependsOn"},
-		{"functions", "idle-timeout", "SlimFaas/TimeoutSecondBeforeSetReplicasMin"},
+		{"functions", "idle-timeout", "SlimFaas/IdleTimeout"},
 		{"functions", "image", "docs/guides/docker.md"},
 		{"functions", "SlimFaas/ReplicasMin", "under annotations"},
 		{"jobs", "cron", "SlimFaas/Schedules"},

@@ -12,4 +12,4 @@ functions: {}
 #    command: [/opt/shop/server]         # it listens on the port in $PORT
 #    annotations:
 #      SlimFaas/Function: "true"
-#      SlimFaas/TimeoutSecondBeforeSetReplicasMin: "300"
+#      SlimFaas/IdleTimeout: "300"

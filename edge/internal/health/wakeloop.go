@@ -7,6 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// idleTimeoutNames has both names, because an edge does not know which one a function uses.
+const idleTimeoutNames = function.AnnotationIdleTimeout + " (or " +
+	function.AnnotationTimeoutSecondBeforeSetReplicasMin + ", if that is set)"
+
 // WakeLoop is a function that was woken right after it went to sleep, Count times in a row.
 type WakeLoop struct {
 	Function string
@@ -26,13 +30,13 @@ func (l WakeLoop) Describe(wakers []*wire.Client) Issue {
 		Kind: KeepsWaking, Severity: Warning, Function: l.Function,
 		Text:   fmt.Sprintf("%s was woken right after each of its last %d stops.", l.Function, l.Count),
 		Reason: "No edge names a client, so the cause may be async calls, a job or a function that depends on it.",
-		Remedy: "Raise " + function.AnnotationTimeoutSecondBeforeSetReplicasMin + ", so that it stays awake.",
+		Remedy: "Raise " + idleTimeoutNames + ", so that it stays awake.",
 	}
 	if first != nil {
 		issue.Reason = "The client at " + first.GetAddress() + " woke it last, and probably reconnects or polls."
 		issue.Remedy = "Make that client connect only when it has work, or list its requests in " +
 			function.AnnotationNoWakePaths + ". To keep the function awake instead, remove " +
-			function.AnnotationStreamIdle + " or raise " + function.AnnotationTimeoutSecondBeforeSetReplicasMin + "."
+			function.AnnotationStreamIdle + " or raise " + idleTimeoutNames + "."
 	}
 	return issue
 }

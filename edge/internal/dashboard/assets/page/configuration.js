@@ -42,7 +42,7 @@ function listSettings(s, explanation, noCalls) {
     ["Listens on", explanation?.Ports?.map(describePort).join(", "), "Listen"],
     ["Port", explanation?.Port || s.Port, "Port"],
     ["Health check", code(s.HealthPath), "Health"],
-    ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "TimeoutSecondBeforeSetReplicasMin"],
+    ["Idle timeout", formatSeconds(s.IdleTimeoutSeconds), "IdleTimeout"],
     ...(explanation?.Schedules ?? []).map((entry) => ["Scheduled call", describeSchedule(entry), "Schedules"]),
     ["Idle check", code(explanation?.IdleCheck?.Rule), "IdleCheck"],
     ["Stream idle timeout", s.StreamIdleTimeoutSeconds ? formatSeconds(s.StreamIdleTimeoutSeconds) : "none",
