@@ -21,6 +21,9 @@ const (
 	maxPollInterval = 50 * time.Millisecond
 )
 
+// lastChance is how long before SIGKILL the processes that their parents have not stopped get the stop signal.
+const lastChance = time.Second
+
 // Stop sends Spec.StopSignal and returns when the process and all of its descendants have exited. Those that are
 // still running after Spec.GracePeriod, or when forceStopCh is closed, get SIGKILL.
 func (p *Process) Stop(forceStopCh <-chan struct{}) {
@@ -71,26 +74,39 @@ func (p *Process) supervise(spec Spec) {
 type processTree struct {
 	root    *Process
 	members map[int]procInfo // alive at the last refresh, by pid
+	// signaled holds the start times of the processes that have had the stop signal, by pid.
+	signaled map[int]uint64
 	// groupIsEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
 	groupIsEmpty bool
 }
 
 // terminate sends the stop signal and waits for the tree to exit. It reports whether the grace period ran out.
+//
+// As in a container, a living parent stops its own children: Celery lets them finish their tasks, and PostgreSQL stops
+// them in order.
 func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	if !t.refresh() {
 		return false
 	}
-	unsignaled := maps.Clone(t.members)
-	maps.DeleteFunc(unsignaled, func(_ int, info procInfo) bool { return t.inGroup(info) })
-	if !t.groupIsEmpty {
+	t.signaled = map[int]uint64{}
+	if len(t.members) == 0 && t.root.startTicks == 0 { // there is no process table, as in a chroot without /proc
 		t.sendStopSignal(-t.root.PID)
+	} else if !t.groupIsEmpty {
+		_ = syscall.Kill(-t.root.PID, syscall.SIGCONT) // a parent cannot stop a child that is suspended
 	}
+	lastChanceTimer := time.NewTimer(gracePeriod - min(lastChance, gracePeriod/2))
+	defer lastChanceTimer.Stop()
 	deadline := time.NewTimer(gracePeriod)
 	defer deadline.Stop()
 	exited := t.root.exited
 	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
-		t.signalOrphans(unsignaled)
+		t.signalOrphans()
 		select {
+		case <-lastChanceTimer.C:
+			t.refresh()
+			for _, pid := range slices.Sorted(maps.Keys(t.members)) {
+				t.signalThroughWrappers(t.members[pid])
+			}
 		case <-t.root.killRequested:
 			return false
 		// Manager.Close has begun, which ends all grace periods.
@@ -108,17 +124,32 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	}
 }
 
-// signalOrphans sends the stop signal, once, to each process outside the group that has no parent left to stop it.
-// unsignaled holds the processes outside the group that have not had it yet, by pid, and is updated. A
-// parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
-func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
-	for pid, recorded := range unsignaled {
-		info, running := t.members[pid]
-		_, hasParent := t.members[info.parentPID]
-		// An equal start time shows that the pid has not been reused.
-		if running && info.startTicks == recorded.startTicks && !hasParent {
-			t.sendStopSignal(pid)
-			delete(unsignaled, pid)
+// signalOrphans signals the members that have no parent in the tree to stop them, which includes the started process.
+func (t *processTree) signalOrphans() {
+	for _, info := range t.members {
+		if _, hasParent := t.members[info.parentPID]; !hasParent {
+			t.signalThroughWrappers(info)
+		}
+	}
+}
+
+// signalThroughWrappers sends the stop signal to a process that has not had it yet and, if that is a wrapper, to its
+// children. The wrapper is first, so that a script does not go on to its next command. What it starts afterwards, as
+// in a trap, and what it has moved to another process group, is left to it.
+func (t *processTree) signalThroughWrappers(info procInfo) {
+	// An equal start time shows that the pid has not been reused.
+	if startTicks, ok := t.signaled[info.pid]; ok && startTicks == info.startTicks {
+		return
+	}
+	t.signaled[info.pid] = info.startTicks
+	argv := readArgv(info.pid) // the signal may end the process
+	t.sendStopSignal(info.pid)
+	if !isWrapper(argv) {
+		return
+	}
+	for _, child := range t.members {
+		if child.parentPID == info.pid && child.groupID == info.groupID {
+			t.signalThroughWrappers(child)
 		}
 	}
 }

@@ -51,20 +51,31 @@ func listProcesses() (all []procInfo) {
 	return all
 }
 
-// readEnviron returns the environment that a process was started with. The sysctl returns the argument count,
-// the executable's path, NUL padding, and then the NUL-terminated arguments and variables.
+// readEnviron returns the environment that a process was started with.
 func readEnviron(pid int) []string {
+	_, environ := readArgvAndEnviron(pid)
+	return environ
+}
+
+// readArgv returns the command line of a process. That of a script begins with its interpreter.
+func readArgv(pid int) []string {
+	argv, _ := readArgvAndEnviron(pid)
+	return argv
+}
+
+// readArgvAndEnviron parses a sysctl that returns the argument count, the executable's path, NUL padding, and then the
+// NUL-terminated arguments and variables.
+func readArgvAndEnviron(pid int) (argv, environ []string) {
 	content, err := unix.SysctlRaw("kern.procargs2", pid)
 	if err != nil || len(content) < 4 {
-		return nil // the process has exited, or belongs to another user
+		return nil, nil // the process has exited, or belongs to another user
 	}
 	argCount := binary.NativeEndian.Uint32(content)
 	_, rest, _ := bytes.Cut(content[4:], []byte{0})
 	rest = bytes.TrimLeft(rest, "\x00")
-	for range argCount {
-		_, rest, _ = bytes.Cut(rest, []byte{0})
-	}
-	return strings.Split(string(rest), "\x00")
+	words := strings.Split(string(rest), "\x00")
+	n := min(int(argCount), len(words))
+	return words[:n], words[n:]
 }
 
 // listDescendants returns false to say that macOS cannot list the descendants of one process. The caller then

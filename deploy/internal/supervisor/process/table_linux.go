@@ -101,6 +101,17 @@ func readEnviron(pid int) []string {
 	return env
 }
 
+// readArgv returns the command line of a process, or nil if it has exited. That of a script begins with its
+// interpreter.
+func readArgv(pid int) []string {
+	proc, err := openProc(pid)
+	if err != nil {
+		return nil
+	}
+	argv, _ := proc.CmdLine() // nil after an error
+	return argv
+}
+
 // listDescendants returns the pids of p and its descendants. Orphaned descendants have become children of
 // this program, and are recognized by the environment variables that they inherited from p. It returns false
 // if the kernel does not list children in /proc.

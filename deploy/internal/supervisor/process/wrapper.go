@@ -1,0 +1,55 @@
+package process
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// wrapperNames are shells, build tools and package managers. Bundler is missing because `bundle exec` loads the
+// application into its own process.
+var wrapperNames = []string{
+	"sh", "ash", "bash", "csh", "dash", "fish", "ksh", "mksh", "tcsh", "zsh",
+	"make", "gmake", "gnumake", "just", "go", "cargo",
+	"npm", "npm-cli", "npx", "npx-cli", "pnpm", "pnpx", "yarn", "yarnpkg", "corepack",
+	"uv", "uvx", "poetry", "pipenv", "pdm", "hatch", "conda", "mamba", "micromamba", "pixi", "composer",
+}
+
+var (
+	// programSuffixPattern matches the version and extension in names such as python3.12 and yarn-4.5.0.cjs.
+	programSuffixPattern = regexp.MustCompile(`(?:-?\d[\d.]*)?(?:\.[cm]?js|\.phar)?$`)
+	sourceFilePattern    = regexp.MustCompile(`\.[cm]?[jt]sx?$`)
+)
+
+// isWrapper reports whether a command line is that of a program that only launches the application, and cannot be
+// relied on to pass a signal on.
+func isWrapper(argv []string) bool {
+	if len(argv) == 0 {
+		return false
+	}
+	if strings.HasPrefix(argv[0], "npm ") { // npm replaces its arguments with a title
+		return true
+	}
+	operand := ""
+	if i := slices.IndexFunc(argv[1:], func(arg string) bool { return !strings.HasPrefix(arg, "-") }); i >= 0 {
+		operand = argv[1+i]
+	}
+	switch name := programName(argv[0]); name {
+	case "node", "nodejs", "python", "php", "busybox":
+		return slices.Contains(wrapperNames, programName(operand))
+	// The next three are runtimes as well as package managers.
+	case "bun", "bunx":
+		return !slices.ContainsFunc(argv[1:], sourceFilePattern.MatchString)
+	case "deno":
+		return operand == "task"
+	case "dotnet":
+		return operand == "run"
+	default:
+		return slices.Contains(wrapperNames, name)
+	}
+}
+
+func programName(path string) string {
+	return programSuffixPattern.ReplaceAllString(strings.ToLower(filepath.Base(path)), "")
+}
