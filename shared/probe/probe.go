@@ -38,6 +38,9 @@ type Prober struct {
 	// Stays disables following redirects: the prober stays on the first URL. Every redirect then counts as a
 	// success, as with curl without -L.
 	Stays bool
+	// BodyTimeout limits the reading of a response's body, which may be an endless stream. If it is 0, only the
+	// context applies.
+	BodyTimeout time.Duration
 }
 
 // StatusError is returned for an HTTP response whose status is not a success.
@@ -133,7 +136,8 @@ func (p Prober) probeHTTP(
 	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health,
 ) (next *url.URL, err error) {
 	// A deadline in the past interrupts blocked I/O when ctx is done.
-	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
+	interrupt := func() { _ = conn.SetDeadline(time.Unix(1, 0)) }
+	defer context.AfterFunc(ctx, interrupt)()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("probing GET %s: %w", target.Path, err)
@@ -161,20 +165,21 @@ func (p Prober) probeHTTP(
 	if err := expectHTTP(in); err != nil {
 		return nil, noResponseError(ctx, health, err)
 	}
-	for {
-		response, err := http.ReadResponse(in, request)
-		switch {
-		case err != nil:
-			return nil, noResponseError(ctx, health, err)
-		case response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols:
-			continue // an informational response; the final one follows
-		}
-		if next := sameHostRedirect(target, response); next != nil && !p.Stays {
-			_ = response.Body.Close()
-			return next, nil
-		}
-		return nil, checkResponse(ctx, response, health)
+	response, err := http.ReadResponse(in, request)
+	for err == nil && response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols {
+		response, err = http.ReadResponse(in, request) // the final response follows the informational ones
 	}
+	if err != nil {
+		return nil, noResponseError(ctx, health, err)
+	}
+	if p.BodyTimeout > 0 {
+		defer time.AfterFunc(p.BodyTimeout, interrupt).Stop()
+	}
+	if next := sameHostRedirect(target, response); next != nil && !p.Stays {
+		_ = response.Body.Close()
+		return next, nil
+	}
+	return nil, checkResponse(ctx, response, health)
 }
 
 // sameHostRedirect returns the target of a redirect to the same scheme and host, or nil for any other

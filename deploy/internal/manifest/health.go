@@ -47,6 +47,20 @@ func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *fu
 	return health
 }
 
+// markIfHealthIsGuessed sets f.Guessed unless n, the `health:` section, or the annotation configures a check. The
+// startup timeout alone configures none.
+func (f *Function) markIfHealthIsGuessed(n *node, hasValidAnnotations bool) {
+	const timeoutKey = "startupTimeoutSeconds"
+	var fields map[string]any
+	_ = json.Unmarshal([]byte(f.Annotations[function.AnnotationHealth]), &fields) // function.Parse reports errors
+	if hasValidAnnotations && len(fields) == 1 && fields[timeoutKey] != nil {
+		// f.Health has the timeout. The edges would take the annotation for a check of /health.
+		delete(f.Annotations, function.AnnotationHealth)
+		f.Spec.Health = nil
+	}
+	f.Guessed = f.Spec.Health == nil && (n == nil || (len(n.fields) == 1 && n.get(timeoutKey) != nil))
+}
+
 // keysExcludedByCommand are the keys of `health:` that select another kind of check than `command`.
 var keysExcludedByCommand = []string{"path", "headers", "contains", "port", "tcp", "none"}
 

@@ -32,6 +32,7 @@ type DiscoveryCache struct {
 type discoveryEntry struct {
 	HealthPathState string `json:"health,omitempty"` // healthPathPresent, healthPathAbsent, or empty if unknown
 	HardcodedPort   int    `json:"port,omitempty"`   // the port that the function binds instead of $PORT, or 0
+	IsSlow          bool   `json:"slow,omitempty"`   // the health path took longer than the timeout of a probe
 }
 
 // Values of discoveryEntry.HealthPathState.

@@ -73,6 +73,8 @@ type workload struct {
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
 	leavingSince          time.Time // when its removal or replacement began, or zero
+
+	portNotice portNotice
 }
 
 // replica is one numbered replica of a workload. It runs one process at a time, and starts a new one after a

@@ -41,8 +41,12 @@ type healthState struct {
 	lastCommandAt time.Time // start of the last run of health.command
 
 	// These are used only while usesDefaultPath is set.
-	lastHTTPProbeAt time.Time                // start of the last HTTP probe
+	lastHTTPProbeAt time.Time                // start of the last HTTP probe that has had a result
 	protocolByPort  map[int]protocolEvidence // whether each probed port speaks HTTP/1
+	errorPageSince  time.Time                // since when every path returns 500; zero if that is not so
+	isPathUnproven  bool                     // the process became ready despite a 500, and may have no such path
+	isSlow          bool                     // a response took longer than check.Timeout
+	wasSlowBefore   bool                     // isSlow of the function's last start
 }
 
 // defaultPathProbeInterval is the interval between requests for the default path, /health, once the function
@@ -86,13 +90,13 @@ const tcpFallbackDelay = 2 * time.Second
 // tryFallBackToTCP switches to a TCP check if the default path does not exist, and reports whether it did. Many
 // applications, such as Flask's first example, have no /health.
 func (h *healthState) tryFallBackToTCP(now time.Time, err error) bool {
-	if h.wasEverReady || !h.usesDefaultPath || !isPathRejected(err) {
+	if (h.wasEverReady && !h.isPathUnproven) || !h.usesDefaultPath || !isPathRejected(err) {
 		return false
 	}
 	if h.pathFirstRejectedAt.IsZero() {
 		h.pathFirstRejectedAt = now
 	}
-	if h.defaultPathWorkedBefore && now.Sub(h.pathFirstRejectedAt) < tcpFallbackDelay {
+	if h.defaultPathWorkedBefore && !h.wasEverReady && now.Sub(h.pathFirstRejectedAt) < tcpFallbackDelay {
 		return false
 	}
 	h.check, h.usesDefaultPath = tcpCheck(h.check), false
@@ -163,6 +167,8 @@ func (h *healthState) probeInterval(now time.Time) time.Duration {
 		return h.check.Period
 	case h.wasEverReady:
 		return min(h.check.Period, recoveryProbeInterval)
+	case !h.errorPageSince.IsZero(): // each probe adds a stack trace to the log
+		return probe.NotFoundRetryDelay(now.Sub(h.errorPageSince), lateStartupProbeInterval)
 	case !h.pathFirstRejectedAt.IsZero():
 		return probe.NotFoundRetryDelay(now.Sub(h.pathFirstRejectedAt), earlyStartupProbeInterval)
 	case now.Sub(h.notReadySince) < earlyStartupDuration:

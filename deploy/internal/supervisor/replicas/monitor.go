@@ -68,6 +68,8 @@ type monitor struct {
 	// alternative is a forwarder, such as a container engine, which accepts them even before the function
 	// listens.
 	servesDirectlyByPort map[int]bool
+	// pendingProbes holds the open requests for the default path, by port.
+	pendingProbes map[int]*pendingProbe
 }
 
 // startPublishDelay is how long a process may take to listen before it is published without an address. Most
@@ -86,6 +88,7 @@ func (m *monitor) run() monitorResult {
 	// run waits for its probe goroutine, so no parent context is needed
 	ctx, cancel := context.WithCancel(context.Background())
 	var probes sync.WaitGroup
+	defer m.cancelPendingProbes()
 	defer probes.Wait()
 	defer cancel()
 	results := make(chan error, 1)
@@ -147,6 +150,9 @@ func (m *monitor) run() monitorResult {
 		delay, timedOut := m.handleResult(time.Now(), err)
 		if timedOut {
 			return readyTimedOut
+		}
+		if m.health.ready {
+			m.reportPortChoice()
 		}
 		timer.Reset(delay)
 	}
@@ -321,13 +327,21 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	switch usedDefaultPath := h.usesDefaultPath; {
 	case h.tryFallBackToTCP(now, err):
 		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)
-		m.rememberHealthPath(healthPathAbsent)
+		if !h.wasEverReady {
+			m.rememberHealthPath(healthPathAbsent)
+		}
 		err = nil
 	case err == nil && usedDefaultPath && !h.wasEverReady:
 		m.rememberHealthPath(healthPathPresent)
 	}
+	wasWithheld := h.wouldBeFloodedByEdges()
+	err = h.ignoreInconclusive(now, err)
+	if h.wouldBeFloodedByEdges() != wasWithheld && !h.ready {
+		m.addressPublished = false
+	}
 	switch {
 	case h.recordResult(now, err):
+		m.cancelPendingProbes()
 		m.publishReadiness(err)
 	case pathMissing: // /health may not exist. The monitor keeps trying it, but the edges are told not to probe.
 		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
@@ -339,6 +353,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 		m.reportStartProblem(now, err)
 	}
 	if m.processDone != nil && h.isTimedOut(now) {
+		m.cancelPendingProbes() // they would count as open connections
 		if !m.mayBeTooBusy(now) {
 			return 0, true
 		}
@@ -362,7 +377,10 @@ func looksLikeAppPort(err error) bool {
 
 // rememberHealthPath caches for later starts whether the function serves /health.
 func (m *monitor) rememberHealthPath(pathState string) {
-	m.fleet.opts.DiscoveryCache.update(&m.workload.fn, func(entry *discoveryEntry) { entry.HealthPathState = pathState })
+	m.fleet.opts.DiscoveryCache.update(&m.workload.fn, func(entry *discoveryEntry) {
+		entry.HealthPathState = pathState
+		entry.IsSlow = m.health.isSlow
+	})
 }
 
 // publishReadiness publishes that the replica is ready (err is nil), or the error that made it unready. For a

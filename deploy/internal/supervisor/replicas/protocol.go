@@ -142,6 +142,9 @@ func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Co
 		}
 	}
 	check := m.health.nextCheck(now)
+	if m.health.usesDefaultPath && check.Path != "" {
+		return m.newDefaultPathProbe(host, port)
+	}
 	return func(ctx context.Context) error { return prober.Probe(ctx, host, port, &check) }
 }
 
@@ -153,7 +156,15 @@ func (m *monitor) recordProbe(startedAt time.Time, port int, err error) {
 	if !h.usesDefaultPath || h.nextCheck(startedAt).Path == "" {
 		return
 	}
-	h.lastHTTPProbeAt = startedAt
+	if errors.Is(err, errStillWaiting) {
+		m.addressPublished = m.addressPublished && h.isSlow // publish again, without the check for the edges
+		h.isSlow = true
+	} else {
+		h.lastHTTPProbeAt = startedAt
+	}
+	if err == nil {
+		h.isPathUnproven = false
+	}
 	if h.wasEverReady {
 		return
 	}
@@ -212,7 +223,7 @@ func (m *monitor) undoNonHTTPDetection() {
 func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
 	if h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP()) ||
-		m.needsForwarderProbe() || len(m.workload.fn.HealthCommand) > 0 {
+		h.wouldBeFloodedByEdges() || m.needsForwarderProbe() || len(m.workload.fn.HealthCommand) > 0 {
 		return nil
 	}
 	conf := h.check
