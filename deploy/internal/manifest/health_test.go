@@ -41,3 +41,21 @@ func TestAnnotationCannotSetHealthCommand(t *testing.T) {
 		t.Errorf("got the command %q and the warnings %v, want only a warning", command, m.Warnings)
 	}
 }
+
+func TestStartupTimeoutAloneKeepsDefaultCheck(t *testing.T) {
+	t.Parallel()
+	for fields, want := range map[string]bool{
+		"health: {startupTimeoutSeconds: 600}":                                          true,
+		"health: {startupTimeoutSeconds: 600, path: /health}":                           false,
+		`annotations: {SlimFaas/Health: '{"startupTimeoutSeconds": "10m"}'}`:            true,
+		`annotations: {SlimFaas/Health: '{"startupTimeoutSeconds": 600, "tcp": true}'}`: false,
+	} {
+		m, err := ReadText("/shop/m.yaml", []byte("functions: {web: {command: [x], "+fields+"}}"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f := m.Functions[0]; f.Guessed != want || f.Health.StartupTimeout.Seconds() != 600 {
+			t.Errorf("%s: got %+v", fields, f)
+		}
+	}
+}

@@ -247,7 +247,7 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	out.Shutdown = b.readShutdown(n.get("shutdown"), keyPath+".shutdown", spec.TCPOnly)
 	out.SkipsWatch = !b.readBool(n.get("watch"), keyPath+".watch", true)
 	out.HealthCommand = b.readHealthCommand(n, keyPath+".health")
-	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
+	out.markIfHealthIsGuessed(n.get("health"), len(problems) == 0)
 	for _, p := range problems {
 		// Broken lists errors that do not invalidate the manifest.
 		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p))

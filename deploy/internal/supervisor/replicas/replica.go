@@ -199,6 +199,7 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 			h.check, h.usesDefaultPath = tcpCheck(h.check), false
 		case healthPathPresent:
 			h.defaultPathWorkedBefore = true
+			h.wasSlowBefore = f.opts.DiscoveryCache.get(&w.fn).IsSlow
 		}
 	}
 	return &monitor{fleet: f, workload: w, replica: r, health: h}
