@@ -41,8 +41,10 @@ type appPlan struct {
 // detectors are tried in order, and the first one that finds a command wins. A detector returns nil and no
 // error if the project is not of its kind.
 var detectors = []func(project) (*startCommand, error){
-	detectNode, detectDjango, detectPython, detectRuby, detectPHP, detectGo, detectStaticSite,
+	detectNode, detectDjango, detectPython, detectRuby, detectPHP, detectGo,
+	ifInstalled(detectDeno), ifInstalled(detectBun), detectStaticSite,
 	detectHugo, detectCargo, detectMaven, detectGradle, detectDotnet, detectNodeIncludingAssetScripts,
+	detectDeno, detectBun, detectBunMainFile,
 }
 
 // Detect determines how the application in dir is started. If argv is not empty, it is the user's command and

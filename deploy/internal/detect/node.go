@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -17,6 +18,7 @@ import (
 type packageJSON struct {
 	Name            any            `json:"Name"`
 	Main            any            `json:"Main"`
+	Module          any            `json:"Module"`
 	PackageManager  any            `json:"PackageManager"`
 	Scripts         map[string]any `json:"Scripts"`
 	Dependencies    map[string]any `json:"Dependencies"`
@@ -50,13 +52,13 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 	isUsableScript := func(script string) bool {
 		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
-	manager := pr.choosePackageManager(p)
+	manager := pr.choosePackageManager()
 	command := &startCommand{detectedFrom: name}
 	switch {
 	case isUsableScript("start") && isUsableScript("dev") && pr.startScriptNeedsMissingBuild(p):
 		command.argv, command.detectedFrom = []string{manager, "run", "dev"}, name+", no production build"
 	case isUsableScript("start"):
-		command.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
+		command.argv = map[string][]string{"bun": {"bun", "run", "start"}, "deno": {"deno", "task", "start"}}[manager]
 		if command.argv == nil {
 			command.argv = []string{manager, "start"}
 		}
@@ -68,10 +70,13 @@ func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error)
 		return nil, nil // the scripts only build assets
 	default:
 		file := pr.mainFile(p)
-		if file == "" {
+		if file == "" || denoAPIPattern.MatchString(pr.readFile(file)) {
 			return nil, nil
 		}
 		command.argv = []string{"node", file}
+		if pr.needsBun(p, file) {
+			command.argv = []string{"bun", "run", file}
+		}
 	}
 	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !pr.hasNodeModules() {
 		return nil, errors.New(
@@ -99,18 +104,23 @@ func jsonErrorLinePrefix(err error, text string) string {
 	return fmt.Sprintf("line %d: ", 1+strings.Count(text[:offset], "\n"))
 }
 
-// choosePackageManager returns the program that runs the scripts: the one that package.json declares, or else
-// the one whose lock file exists. It returns npm if there is neither, or if npm is installed and that program
-// is not.
-func (pr project) choosePackageManager(p packageJSON) string {
-	declaredManager, _, _ := strings.Cut(asString(p.PackageManager), "@")
-	for _, m := range []struct{ name, file string }{
-		{"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
-	} {
-		if (declaredManager == m.name || declaredManager == "" && pr.hasFile(m.file)) &&
-			(pr.isInstalled(m.name) || !pr.isInstalled("npm")) {
-			return m.name
+// readPackageJSON returns what can be read of package.json. The Node detector reports syntax errors.
+func (pr project) readPackageJSON() (p packageJSON) {
+	_ = json.Unmarshal([]byte(pr.readFile("package.json")), &p)
+	return p
+}
+
+// choosePackageManager returns the program that runs the scripts: the project's package manager, or npm if it has
+// none, or if npm is installed and that program is not.
+func (pr project) choosePackageManager() string {
+	hasNPM := pr.isInstalled("npm")
+	for _, name := range pr.packageManagers() {
+		if slices.Contains([]string{"npm", "pnpm", "yarn", "bun"}, name) && (pr.isInstalled(name) || !hasNPM) {
+			return name
 		}
+	}
+	if !hasNPM && pr.hasFile("deno.lock") { // tools such as Netlify's also write this file into npm projects
+		return "deno"
 	}
 	return "npm"
 }

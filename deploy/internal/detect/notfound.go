@@ -7,8 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // supportedFileDescriptions lists the files that detection looks for, as they are described in notFoundError's message.
@@ -16,6 +14,8 @@ var supportedFileDescriptions = []string{
 	"slimfaas.local.yaml",
 	"Procfile (with `web:`)",
 	"package.json (with a script `start` or `dev`)",
+	"deno.json",
+	"index.ts (Bun)",
 	"manage.py (Django)",
 	"app.py or main.py (Flask, FastAPI)",
 	"bin/rails",
@@ -74,21 +74,7 @@ func (pr project) notFoundError() error {
 // runnableWorkspaceDirs returns the directories of an npm, Yarn or pnpm workspace that have a start or dev
 // script.
 func (pr project) runnableWorkspaceDirs() (dirs []string) {
-	var npm struct {
-		Workspaces []string `json:"Workspaces"`
-	}
-	var yarn struct {
-		Workspaces struct {
-			Packages []string `json:"Packages"`
-		} `json:"Workspaces"`
-	}
-	var pnpm struct{ Packages []string }
-	rootPackageJSON := []byte(pr.readFile("package.json"))
-	// A workspace is declared in at most one of these three formats, so decoding errors are expected.
-	_ = json.Unmarshal(rootPackageJSON, &npm)
-	_ = json.Unmarshal(rootPackageJSON, &yarn)
-	_ = yaml.Unmarshal([]byte(pr.readFile("pnpm-workspace.yaml")), &pnpm)
-	for _, pattern := range slices.Concat(npm.Workspaces, yarn.Workspaces.Packages, pnpm.Packages) {
+	for _, pattern := range pr.workspacePatterns() {
 		for _, dir := range pr.glob(pattern) {
 			var p packageJSON
 			err := json.Unmarshal([]byte(pr.readFile(path.Join(dir, "package.json"))), &p)

@@ -57,8 +57,8 @@ func (p packageJSON) appendCommands(commands []string, script string, seenScript
 // calledScripts returns the scripts that a command such as `npm run css` or `run-p watch:*` runs.
 func (p packageJSON) calledScripts(words []string) (scripts []string) {
 	switch words[0] {
-	case "npm", "pnpm", "yarn", "bun":
-		if len(words) > 2 && words[1] == "run" {
+	case "npm", "pnpm", "yarn", "bun", "deno":
+		if len(words) > 2 && (words[1] == "run" || words[1] == "task") {
 			words = words[1:]
 		}
 		if len(words) == 2 && asString(p.Scripts[words[1]]) != "" {
