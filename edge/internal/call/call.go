@@ -43,6 +43,8 @@ type Handler struct {
 	EnqueueAsync httpapi.Handler
 	// WaitingPage is shown to browsers while a function starts.
 	WaitingPage WaitingPage
+	// Output, if not nil, adds the function's last output to the waiting page and to errors.
+	Output *OutputReader
 }
 
 // Serve makes a sync call. It is an httpapi.Handler.
@@ -252,7 +254,9 @@ func (h *Handler) handleNoReplica(
 
 func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.RequestInfo) {
 	info.ExpectedUnavailable = true
-	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function),
+	page := h.WaitingPage
+	page.output = h.Output.read(info)
+	page.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function),
 		info.Caller.May(access.SeeFailures))
 }
 
@@ -385,6 +389,9 @@ func (h *Handler) forwardWithFailover(
 	call.TryNextLease = leaseNextReplica
 	call.WaitForLease = func(backlogFull bool) (*replica.Lease, bool) {
 		return h.waitForLease(r.Context(), info.Function, info.QuotaKey(), loadKind, failoverDeadline, backlogFull)
+	}
+	if h.Output != nil {
+		call.AddOutput = func(p problem.Problem) problem.Problem { return h.Output.addTo(p, info) }
 	}
 	h.Forwarder.Serve(w, r, call)
 }

@@ -73,6 +73,7 @@ func (h *Handler) writeNoReplicaError(
 		if info.Caller.May(access.SeeFailures) {
 			p.Detail += f.Diagnosis()
 		}
+		p = h.Output.addTo(p, info)
 	case errors.Is(err, replica.ErrCallerHoldsGroup):
 		p.Title = "Caller holds the exclusive group"
 		p.Detail = f.Name() + " can respond only after the calling function has stopped, because that holds the " +
@@ -103,6 +104,7 @@ func (h *Handler) writeNoReplicaError(
 				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + " (not ready yet)."
 			}
 		}
+		p = h.Output.addTo(p, info)
 	}
 	problem.Write(w, p)
 }

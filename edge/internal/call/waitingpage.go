@@ -35,7 +35,10 @@ var (
 
 // WaitingPage renders the page that browsers get while a function starts. The zero value renders the built-in
 // page.
-type WaitingPage struct{ customTemplate *template.Template }
+type WaitingPage struct {
+	customTemplate *template.Template
+	output         string // set on a copy, for one response
+}
 
 // WaitingPageData is the data that is available to a custom waiting page template.
 type WaitingPageData struct {
@@ -44,6 +47,7 @@ type WaitingPageData struct {
 	Fails    bool   // the function fails to start
 	Reason   string // why the start fails; empty unless the caller is internal
 	Holder   string // the member of an exclusive group for which the function waits, or empty
+	Output   string // the function's last lines of output (EDGE_SHOW_OUTPUT); empty unless the caller is internal
 }
 
 // ReadWaitingPage parses an html/template file and executes it once with sample data. If file is empty, it
@@ -58,7 +62,7 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 	}
 	for _, w := range []WaitingPageData{
 		{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"},
-		{Function: "f", Holder: "g"},
+		{Function: "f", Holder: "g"}, {Function: "f", Output: "text"},
 	} {
 		if err := p.customTemplate.Execute(io.Discard, w); err != nil {
 			return p, fmt.Errorf("invalid template in EDGE_WAITING_PAGE_FILE: %w", err)
@@ -78,6 +82,7 @@ func (p WaitingPage) write(
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
 	data := WaitingPageData{Function: f.Name(), Fails: f.FailsToStart(), Holder: f.GroupHolderFor(showReason)}
+	data.Output = p.output
 	if seconds := math.Round(typicalStartTime.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
 	}
@@ -112,6 +117,9 @@ func renderBuiltinPage(data WaitingPageData) string {
 	reason := ""
 	if data.Reason != "" {
 		reason = "<pre>" + html.EscapeString(data.Reason) + "</pre>"
+	}
+	if data.Output != "" {
+		reason += "<p>Last output:</p><pre>" + html.EscapeString(data.Output) + "</pre>"
 	}
 	head := `<meta http-equiv="refresh" content="1"><link rel="icon" href="data:,"><style>` + waitingPageStyle + "</style>"
 	return httpapi.HTMLPageStart(data.Function+" "+state, head) + fmt.Sprintf(`<main class="%s">

@@ -133,5 +133,8 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	}
 	f.log.Info("no response from function", "fn", x.lease.Function.Name(), "replica", x.lease.Name,
 		"status", p.Status, "err", err)
+	if x.AddOutput != nil && p.Status >= http.StatusInternalServerError {
+		p = x.AddOutput(p)
+	}
 	problem.Write(w, p)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
@@ -89,6 +90,8 @@ type Call struct {
 	OnResponse func(*replica.Replica, http.Header)
 	// IsInternalCaller marks an internal caller, whose error responses include diagnostic details.
 	IsInternalCaller bool
+	// AddOutput, if not nil, adds the function's last output to the response for a 5xx error.
+	AddOutput func(problem.Problem) problem.Problem
 	// KeepForwardedHeaders keeps the X-Forwarded-* headers of the peer, a trusted proxy.
 	KeepForwardedHeaders bool
 	// ViaProxy is set if several users may share the peer's connection, which therefore keeps no login.
