@@ -213,6 +213,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 			defaults["EDGE_DRAIN_SHARED"] = "true"
 		}
 	}
+	if p.acceptsClients {
+		defaults["EDGE_SHOW_OUTPUT"] = "true"
+	}
 	// At the peer address, other edges reach the workers connected to this one. A single edge needs none.
 	defaults["EDGE_PEER_ADDRESS"] = "none"
 	if p.cluster.Edges > 1 {

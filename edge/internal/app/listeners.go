@@ -103,6 +103,9 @@ func (a *App) buildServers() {
 		UpgradeSlots: quota.NewPool("upgraded connections", int64(options.Listen.MaxUpgradedConns), quotaRule),
 		EnqueueAsync: api.HandlerFor(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
+	if options.Sync.ShowOutput {
+		syncHandler.Output = &call.OutputReader{ReadLog: a.queueClient.ReadLog}
+	}
 	api.Handle(route.Function, syncHandler.Serve)
 	wakeapi.Register(api, a.waker.Wake, syncHandler.ServeAwaitReady)
 	statusapi.RegisterStream(api, statusapi.Stream{

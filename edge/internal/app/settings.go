@@ -138,6 +138,7 @@ type Sync struct {
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
 	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, a gRPC caller may pause indefinitely."`
 	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
+	ShowOutput        bool          `env:"SHOW_OUTPUT" envDefault:"false" doc:"Show internal callers a function's last lines of output on the waiting page and in errors. On by default under slimfaas up."`
 
 	// These settings apply to accepted gRPC calls only if the environment provides them.
 	maxBodyIsExplicit, callerIdleIsExplicit bool

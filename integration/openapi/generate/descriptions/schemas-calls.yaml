@@ -5,7 +5,7 @@ schemas:
     go: >-
       struct { Type string `json:"type"`; Title string `json:"title"`; Status int32 `json:"status"`;
       Detail string `json:"detail,omitempty"`; Outcome string `json:"outcome,omitempty"`;
-      IDs []Created `json:"ids,omitempty"`;
+      IDs []Created `json:"ids,omitempty"`; Output string `json:"output,omitempty"`;
       Error string `json:"error,omitempty"`; Message string `json:"message,omitempty"`;
       Known EdgeView `json:"Known,omitempty"`; StreamError string `json:"Error,omitempty"`;
       EarliestMessageID string `json:"EarliestMessageId,omitempty"` }
@@ -17,6 +17,7 @@ schemas:
       title: A short summary for people. The wording may change.
       status: The HTTP status of the response.
       detail: What happened in this case, and what to do about it. The wording may change.
+      output: The function's last lines of output. Only internal callers get them, and only with `EDGE_SHOW_OUTPUT`.
       outcome: For a failed write, `none` if nothing was changed, and `unknown` if the write may have been applied.
       ids: If the outcome of adding schedules is unknown, the IDs that they have if they were stored.
       error: "`invalid_timezone` for a schedule with an unknown time zone, as in SlimFaas for .NET."
