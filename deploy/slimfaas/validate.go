@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -19,16 +20,24 @@ import (
 // validateCommand returns the command that checks files before they are deployed.
 func validateCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use:   "validate FILE…",
+		Use:   "validate [FILE…]",
 		Short: "Check manifests, Compose files and Helm values for errors",
 		Long: `Check the SlimFaas annotations and settings in local manifests, Compose files, Kubernetes manifests and
-Helm values before you deploy them. Use - to read standard input.
+Helm values before you deploy them. Use - to read standard input. Without a file, the slimfaas.local.yaml of
+this directory or the nearest parent is checked.
 
 The exit status is 0 if all files are valid, otherwise 2.`,
 		Example: `  slimfaas validate compose.yaml
   slimfaas validate k8s/*.yaml`,
-		Args: cli.ArgsBetween(1, math.MaxInt, "specify the files to check"),
+		Args: cli.ArgsBetween(0, math.MaxInt, ""),
 		RunE: func(c *cobra.Command, files []string) error {
+			if len(files) == 0 {
+				file, err := findManifest()
+				if err != nil {
+					return err
+				}
+				files = []string{file}
+			}
 			hasErrors := false
 			reports := make([]*check.Report, len(files))
 			for i, file := range files {
@@ -53,6 +62,23 @@ The exit status is 0 if all files are valid, otherwise 2.`,
 			}
 			return nil
 		},
+	}
+}
+
+// findManifest returns the manifest of the working directory or of its nearest parent that has one.
+func findManifest() (string, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", fmt.Errorf("getting the working directory: %w", err)
+	}
+	for ; ; dir = filepath.Dir(dir) {
+		file := filepath.Join(dir, local.DefaultFile)
+		if _, err := os.Stat(file); err == nil {
+			return file, nil
+		}
+		if dir == filepath.Dir(dir) {
+			return "", program.UsageErrorf("no %s in this directory or above: specify the files to check", local.DefaultFile)
+		}
 	}
 }
 

@@ -63,7 +63,9 @@ func New(environ []string) *cobra.Command {
 				return program.UsageErrorf("%s is not a directory", dir)
 			}
 			port := "0"
+			isFunction := false
 			for _, line := range environ {
+				isFunction = isFunction || strings.HasPrefix(line, "SLIMFAAS_FUNCTION=")
 				if value, ok := strings.CutPrefix(line, "PORT="); ok && value != "" {
 					port = value
 				}
@@ -71,6 +73,10 @@ func New(environ []string) *cobra.Command {
 			address := net.JoinHostPort("127.0.0.1", port)
 			log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
 			return run(c.Context(), newHandler(dir, isSPA), address, log, func(address string) {
+				if isFunction { // this address bypasses the edge, and stops working when the function sleeps
+					fmt.Fprintf(c.OutOrStdout(), "serving %s\n", dir)
+					return
+				}
 				fmt.Fprintf(c.OutOrStdout(), "http://%s/ serves %s\n", address, dir)
 			})
 		},

@@ -15,6 +15,7 @@ const problemReportDelay = 5 * time.Second
 type statusTracker struct {
 	desiredReplicas int                       // as of the previous update
 	wasAwake        bool                      // whether a replica was ready at the previous update
+	hasListened     bool                      // whether a replica has ever had a port
 	problems        map[string]replicaProblem // by replica name
 }
 
