@@ -80,7 +80,7 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	}
 	lines = append(lines, result.Notes...)
 	if len(result.Changes) == 0 {
-		return append(lines, "no function has changed"), nil
+		return slices.Concat(lines, []string{"no function has changed"}, s.watchHints()), nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(result.Changes)) {
 		lines = append(lines, result.Changes[name]+" "+name)

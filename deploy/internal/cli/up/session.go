@@ -150,6 +150,9 @@ func (s *session) printSummary() {
 	for _, p := range s.app.manifest.Processes {
 		s.printer.printf("%s runs alongside: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
 	}
+	for _, hint := range s.watchHints() {
+		s.printer.printf("%s", hint)
+	}
 	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
 	if s.supervisorIsOutdated() {
 		s.printer.printf("warning: this directory joined a stack of an earlier release, which lets other web sites call " +
@@ -174,6 +177,7 @@ func (s *session) describeFunction(f manifest.Function) (lines []string) {
 		summary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 	}
 	urls := functionURLs(runtime.GOOS, name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
+	urls = withoutUnusableURLs(f, urls)
 	if len(urls) > 0 {
 		summary += ": " + urls[0]
 	}
@@ -247,6 +251,7 @@ func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusT
 			for _, r := range e.Workload.Replicas {
 				s.logFollower.follow(r.Name, func(line string) { s.printer.printOutput(e.Workload.Name, line) })
 			}
+			s.printWithheldURLs(e.Workload, trackers[e.Workload.Name])
 			for _, message := range trackers[e.Workload.Name].update(e.Workload, time.Now()) {
 				s.printer.printf("%s %s", e.Workload.Name, message)
 			}
