@@ -73,6 +73,8 @@ func TestServersSleepAsIfSignaledDirectly(t *testing.T) {
 				command = harness.NewPostgres(t) + " " + c.args
 			} else {
 				requirePrograms(t, c.program)
+				path, _ := exec.LookPath(c.program) // Debian's celery takes the first Python in PATH, but needs Debian's
+				command = `env PATH="` + filepath.Dir(path) + `:$PATH" ` + command
 			}
 			files := map[string]string{"tasks.py": celeryTasks, "web.py": gunicornApp, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:

@@ -117,6 +117,9 @@ func TestParentBehindWrapperStopsItsOwnChildren(t *testing.T) {
 		for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 			t.Run(name+"/"+unix.SignalName(sig), func(t *testing.T) {
 				t.Parallel()
+				if (name == "pnpm" || name == "yarn") && os.Getenv("SLIMFAAS_FULL") == "" {
+					t.Skip("needs SLIMFAAS_FULL=1, because Corepack may download the program first")
+				}
 				got := stopPool(t, Spec{Argv: c.argv, StopSignal: sig, GracePeriod: time.Hour})
 				signaled := "parent " + unix.SignalName(sig) + "\n"
 				if c.mayForward && strings.HasPrefix(got, signaled) {
