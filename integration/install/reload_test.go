@@ -67,7 +67,7 @@ func TestReloadAppliesOnlyTheChangedFunctions(t *testing.T) {
 	if _, body, err := get(t.Context(), storeURL); body != "two" {
 		t.Errorf("the added function: got %q and %v", body, err)
 	}
-	up.awaitOutput(`new +\| http`)
+	up.awaitOutput(`new +\| serving`)
 	waitForNotFound(t, strings.Replace(up.URL, "shop", "old", 1))
 
 	reload(original, 0, "removed new\nadded old\nrestarted shop\n")
