@@ -38,6 +38,9 @@ func EdgeFromEnv(environ []string) (address, key string) {
 // Edge is an HTTP client for one edge, the SlimFaas proxy that receives calls to functions and serves the
 // API.
 type Edge struct {
+	// Processes adds the helper processes of a local stack to merged logs. It may be nil.
+	Processes ProcessLogs
+
 	url, apiKey string
 	client      *http.Client
 	onClose     func()

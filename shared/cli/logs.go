@@ -31,6 +31,8 @@ type Logs struct {
 	Since string
 	// Timestamps prefixes each line with the time at which it was written.
 	Timestamps bool
+	// IsJob selects the job even if a function has the same name.
+	IsJob bool
 }
 
 func (opts Logs) query() url.Values {
@@ -93,10 +95,11 @@ func (cs commandSet) logsCommand() *cobra.Command {
 	})
 	c.PreRunE = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			name, _, err := parseResource(args[:1])
+			name, isJob, err := parseResource(args[:1])
 			if err != nil {
 				return err
 			}
+			opts.IsJob = isJob
 			args[0] = name // RunE, and anything that wraps it, gets the name without function/ or job/
 		}
 		if _, err := logquery.ParseSince(opts.Since, time.Now()); err != nil {
@@ -136,7 +139,7 @@ func IsLogsUnavailable(err error) bool {
 // Logs copies the output of a function or of a job's run to out.
 func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	query := opts.query()
-	if opts.Run == "" {
+	if opts.Run == "" && !opts.IsJob {
 		if opts.Replica != "" {
 			query.Set("replica", opts.Replica)
 		}

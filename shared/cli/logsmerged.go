@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,15 @@ const (
 	maxLogLineBytes = 64 << 10
 )
 
+// ProcessPrefix tells the name of a helper process from that of a function, as in process/worker.
+const ProcessPrefix = "process/"
+
+// ProcessLogs reads the logs of helper processes, which no edge serves.
+type ProcessLogs interface {
+	Names(ctx context.Context) []string
+	CopyLog(ctx context.Context, w io.Writer, name string, query url.Values) error
+}
+
 // logSelection holds the flags that select the logs of several functions.
 type logSelection struct {
 	names []string
@@ -33,7 +43,7 @@ type logSelection struct {
 func addLogSelectionFlags(c *cobra.Command) *logSelection {
 	s := &logSelection{}
 	c.Flags().StringSliceVar(&s.names, "functions", nil, "show the functions with these `names`, and prefix each line")
-	c.Flags().BoolVar(&s.all, "all", false, "like --functions, for all functions")
+	c.Flags().BoolVar(&s.all, "all", false, "like --functions, for all functions and local processes")
 	return s
 }
 
@@ -49,12 +59,19 @@ func (s *logSelection) checkArgs(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// resolve returns the selected functions that exist.
+// resolve returns the selected functions and processes that exist.
 func (s *logSelection) resolve(ctx context.Context, e *Edge) (names []string, err error) {
 	functions, err := e.Functions(ctx)
 	for _, f := range functions {
 		if s.all || slices.Contains(s.names, f.Name) {
 			names = append(names, f.Name)
+		}
+	}
+	if e.Processes != nil {
+		for _, name := range e.Processes.Names(ctx) {
+			if s.all || slices.Contains(s.names, ProcessPrefix+name) {
+				names = append(names, ProcessPrefix+name)
+			}
 		}
 	}
 	return names, err
@@ -73,7 +90,7 @@ func (s *logSelection) printLogs(ctx context.Context, c *cobra.Command, e *Edge,
 	}
 	log := &mergedLog{edge: e, out: c.OutOrStdout(), errOut: c.ErrOrStderr()}
 	for _, name := range names {
-		log.nameWidth = max(log.nameWidth, len(name))
+		log.nameWidth = max(log.nameWidth, len(strings.TrimPrefix(name, ProcessPrefix)))
 	}
 	if opts.Follow {
 		return log.follow(ctx, s, opts)
@@ -146,6 +163,11 @@ func (l *mergedLog) followFunction(ctx context.Context, name string, opts Logs) 
 
 func (l *mergedLog) copyFrom(ctx context.Context, name string, opts Logs) error {
 	query := opts.query()
+	if process, ok := strings.CutPrefix(name, ProcessPrefix); ok {
+		w := &prefixWriter{log: l, name: process}
+		err := l.edge.Processes.CopyLog(ctx, w, process, query)
+		return cmp.Or(w.writeLines(len(w.pending)), err)
+	}
 	query.Set("replica", "*") // when following, this includes the replicas that start later
 	w := &prefixWriter{log: l, name: name}
 	err := l.edge.explainLogsError(ctx, l.edge.streamLogs(ctx, w, "/logs/"+url.PathEscape(name), query), name)

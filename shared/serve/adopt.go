@@ -30,10 +30,21 @@ func AcceptUntilDone(ctx context.Context, l *net.TCPListener, handle func(*net.T
 // never uses TLS. Handlers read tag with ConnTag. Adopt requires Options.AdoptsConns. It blocks until the server is
 // running, and closes c if the server is shutting down.
 func (s *Server) Adopt(c *net.TCPConn, tag any) {
+	s.adopt(&conn{TCPConn: c, tag: tag, skipsTLS: true})
+}
+
+// AdoptAsOwn is like Adopt, but uses TLS if the server's own listener does.
+func (s *Server) AdoptAsOwn(c *net.TCPConn, tag any) {
+	s.adopt(&conn{TCPConn: c, tag: tag})
+}
+
+func (s *Server) adopt(c *conn) {
+	c.remoteAddr = c.TCPConn.RemoteAddr()
+	c.lingerer = &s.listener.lingerer
 	select {
-	case s.adopted.conns <- &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &s.listener.lingerer, tag: tag}:
+	case s.adopted.conns <- c:
 	case <-s.adopted.closed:
-		_ = c.Close()
+		_ = c.TCPConn.Close()
 	}
 }
 

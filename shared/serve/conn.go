@@ -28,6 +28,7 @@ type conn struct {
 	*net.TCPConn
 	remoteAddr net.Addr      // saved because a detached socket that was reset no longer knows its peer
 	tag        any           // see Server.Adopt
+	skipsTLS   bool          // see Server.Adopt
 	tls        *tlsStream    // nil without TLS
 	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
 	rawSocket  net.Conn      // TCPConn with raw system calls, or nil; see useRawSyscalls

@@ -84,7 +84,7 @@ func (p *fastPath) acceptLoop(listener net.Listener) {
 			}
 		default:
 			tracked := c.(*conn) // both listeners return only this type
-			if p.tlsConfig != nil && listener != p.server.adopted {
+			if p.tlsConfig != nil && !tracked.skipsTLS {
 				tracked.tls = p.newTLSStream(tracked)
 			}
 			p.server.conns.setState(tracked, http.StateNew)

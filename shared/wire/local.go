@@ -167,6 +167,8 @@ type LocalComponent struct {
 	Alive bool   `json:"alive"`
 	// Failure says why a helper process last exited, while it keeps exiting or stays down after an error.
 	Failure string `json:"failure,omitempty"`
+	// Removed is set once the project of a helper process has stopped.
+	Removed bool `json:"removed,omitempty"`
 }
 
 // LocalHelperPrefix precedes the name of a manifest's helper process in the name of its LocalComponent.

@@ -48,22 +48,28 @@ type LocalJoined struct {
 	// Session identifies the join in a LocalReload. A supervisor that cannot reload does not send it.
 	Session string `json:"session,omitempty"`
 	// Changes says what a reload did with each function, by assigned name: "added", "removed", "restarted" or,
-	// if it was not running, "updated".
+	// if it was not running, "updated". The key of a job is job/NAME.
 	Changes map[string]string `json:"changes,omitempty"`
+	// ReloadsJobs is set by a supervisor that applies the jobs of a LocalReload.
+	ReloadsJobs bool `json:"reloadsJobs,omitempty"`
+	// ProjectURL is the project's SLIMFAAS_URL, if it has a port on which its names are translated.
+	ProjectURL string `json:"projectUrl,omitempty"`
+	// RemovedLogs names the logs that were deleted because the project took over their names.
+	RemovedLogs []string `json:"removedLogs,omitempty"`
 
 	URL   string   `json:"url,omitempty"`   // the stack's entry point
 	Notes []string `json:"notes,omitempty"` // messages to show to the user
 	Error string   `json:"error,omitempty"`
 }
 
-// LocalPathReload replaces the functions of a join: POST LocalReload → LocalJoined. Unchanged functions keep running.
-// The response follows when the change has been applied.
+// LocalPathReload replaces the functions and jobs of a join: POST LocalReload → LocalJoined. Unchanged functions keep
+// running. The response follows when the change has been applied.
 const LocalPathReload = "/v1/reload"
 
-// LocalReload holds all functions that a join is to have from now on.
+// LocalReload holds all functions and jobs that a join is to have from now on.
 type LocalReload struct {
 	Session string          `json:"session"`
-	Parts   json.RawMessage `json:"parts"` // a manifest.Parts, whose jobs and processes are ignored
+	Parts   json.RawMessage `json:"parts"` // a manifest.Parts, whose processes are ignored
 }
 
 // LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
@@ -75,4 +81,6 @@ const LocalPathRestart = "/v1/restart"
 type LocalRestart struct {
 	Function string `json:"function,omitempty"`
 	Process  string `json:"process,omitempty"`
+	// EvenIfExited also starts a process that its restart policy leaves down.
+	EvenIfExited bool `json:"evenIfExited,omitempty"`
 }

@@ -1,0 +1,52 @@
+package wire
+
+import (
+	"regexp"
+	"slices"
+	"sync"
+)
+
+// LocalPathReloadProjects is the route of an edge's admin listener that applies EDGE_PROJECTS_FILE again: POST without
+// a body → the error of each port that could not be opened, by number.
+const LocalPathReloadProjects = "/reload-projects"
+
+// LocalSharedNamespace is the namespace of the stack that `slimfaas up` shares between projects. A name that is
+// qualified with it, such as api.slimfaas, means the same in every project.
+const LocalSharedNamespace = "slimfaas"
+
+// LocalProjects is the content of EDGE_PROJECTS_FILE, which the local supervisor writes.
+type LocalProjects struct {
+	Ports map[int]LocalProject `json:"ports,omitempty"`
+	// AmbiguousNames are the names that commands translate in some project's directory.
+	AmbiguousNames []string `json:"ambiguousNames,omitempty"`
+}
+
+// LocalProject maps the names that a project declares to those that it got instead.
+type LocalProject struct {
+	Folder    string            `json:"folder"`
+	Functions map[string]string `json:"functions,omitempty"`
+	Jobs      map[string]string `json:"jobs,omitempty"`
+	Hosts     map[string]string `json:"hosts,omitempty"` // of the form NAME.localhost
+}
+
+// commandPattern matches a command up to its first argument, and captures its verb and that argument.
+var commandPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(
+		`\bslimfaas ([a-z-]+) (?:(?:ls|list|rm|purge|redrive|retry) )?(?:job/)?([\w-]+(?:\.[\w-]+)*)`)
+})
+
+// QualifyCommands qualifies the given names where they are the argument of a slimfaas command in text, so that the
+// command has the same effect in every directory.
+func QualifyCommands(text string, names []string) string {
+	if len(names) == 0 {
+		return text
+	}
+	return commandPattern().ReplaceAllStringFunc(text, func(command string) string {
+		match := commandPattern().FindStringSubmatch(command)
+		takesOtherName := slices.Contains([]string{"data", "files", "hosts", "lock", "publish", "streams"}, match[1])
+		if takesOtherName || !slices.Contains(names, match[2]) {
+			return command
+		}
+		return command + "." + LocalSharedNamespace
+	})
+}
