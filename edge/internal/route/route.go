@@ -97,7 +97,8 @@ type Route struct {
 	// RoutedByHost is true if the request was routed by a function's own host name (SlimFaas/Host).
 	RoutedByHost bool
 
-	rawPath string // the whole path as sent, still percent-encoded
+	isRenamed bool   // Name is not the one in rawPath
+	rawPath   string // the whole path as sent, still percent-encoded
 }
 
 // pattern describes the paths and access rules of a family. A matching path has these segments, in order: the
@@ -378,6 +379,9 @@ func PathOf(target string) string {
 func (r Route) ForwardedPrefix() string {
 	if r.RoutedByHost {
 		return "/"
+	}
+	if r.isRenamed {
+		r = Parse(r.rawPath)
 	}
 	const functionPrefix = "/function/"
 	if end := len(functionPrefix) + len(r.Name); len(r.rawPath) >= end &&
