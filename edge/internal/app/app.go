@@ -33,6 +33,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -114,6 +115,7 @@ type App struct {
 	dataIsPublic   bool
 	workerHub      *worker.Hub
 	functionPorts  *ports.Manager
+	projects       *projects.Set
 	peerPool       *upstream.Pool         // connections to other edges
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
@@ -147,6 +149,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		recentAttempts: &recent.AttemptLog{EdgeName: options.Name},
 		shutdown:       make(chan struct{}),
 	}
+	a.projects = projects.New(options.Listen.ProjectsFile, a.log)
 	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
 	a.proxyResolver = trustedproxy.NewResolver(options.ProxyNames, trustedproxy.SystemLookup, a.log)
 	if len(options.ProxyNames) > 0 {

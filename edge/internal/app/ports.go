@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,18 +23,24 @@ func (a *App) setUpPorts(calls *call.Handler) {
 		Functions: a.functions, AccessRules: a.options.AccessRules, Allowed: allowed, Calls: calls,
 		HTTPServer: a.publicServer, OnChange: a.loadTracker.RequestFullReport, Log: a.log,
 	})
-	a.functions.IsOwnAddress = a.functionPorts.IsOwnAddress
+	a.functions.IsOwnAddress = func(host string, port int) bool {
+		return a.projects.HasPort(port) || a.functionPorts.IsOwnAddress(host, port)
+	}
+	a.api.Projects = a.projects
 	a.functions.LocalNetworks = localNetworks()
 	a.loadReporter.Listeners = a.functionPorts.Report
 }
 
-// startPorts serves the functions' ports until closePorts is called, which returns once they are closed. The task that
-// it adds to servingTasks goes on until their TCP connections have drained.
+// startPorts serves the ports of functions and projects until closePorts is called, which returns once they are closed.
+// The task that it adds to servingTasks goes on until their TCP connections have drained.
 func (a *App) startPorts(ctx context.Context, servingTasks *errgroup.Group) (closePorts func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	closed := make(chan struct{})
 	servingTasks.Go(func() error {
+		var projectPorts sync.WaitGroup
+		projectPorts.Go(func() { a.projects.Run(ctx, a.publicServer) })
 		a.functionPorts.Run(ctx, a.portAddresses())
+		projectPorts.Wait()
 		close(closed)
 		a.functionPorts.Drain(a.options.Drain.Timeout)
 		return nil

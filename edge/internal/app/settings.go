@@ -28,6 +28,7 @@ type Listen struct {
 	WebSocketAddress string   `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Listen address for WebSocket workers. Set it to none to disable this listener."`
 	AdminAddress     string   `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
 	FunctionPorts    []string `env:"LISTEN_PORTS" doc:"Ports and port ranges that functions may claim with SlimFaas/Listen, such as 20000-20999,5432. They are opened on the host of EDGE_PUBLIC_ADDRESS, without TLS. If empty, no function gets a port."`
+	ProjectsFile     string   `env:"PROJECTS_FILE" doc:"File with the loopback ports on which the names of local projects are translated. slimfaas up writes the file and sets this variable."`
 	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
 	// the host.
 	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"Host ports that the listeners are published on, in docker run -p syntax, such as 30021:5000,30031:5001. Used only for dashboard links and the commands it shows; it opens no port and grants no access. The local stack and the provided containers set it."`

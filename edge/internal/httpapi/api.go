@@ -37,6 +37,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -114,6 +115,8 @@ type API struct {
 	Options
 	// PublicData, PublicStreams and OpenWorkers are as in access.Settings. They are set when their routes are registered.
 	PublicData, PublicStreams, OpenWorkers bool
+	// Projects is nil except under `slimfaas up`.
+	Projects *projects.Set
 
 	// handlers is indexed by route.Family, of which route.Home is the last.
 	handlers             [route.Home + 1]Handler

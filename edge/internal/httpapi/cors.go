@@ -90,6 +90,9 @@ func (a *API) peekRoute(r *http.Request, info *RequestInfo) route.Route {
 	if functionName := a.functionForHost(r, a.identifyCaller(r, info), info); functionName != "" {
 		return route.ParseForHost(functionName, r.RequestURI)
 	}
+	if info.ProjectPort != nil {
+		return info.ProjectPort.TranslateRoute(route.Parse(r.RequestURI))
+	}
 	return route.Parse(r.RequestURI)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Refuse writes a validate.Refusal as an application/problem+json response.
@@ -98,6 +99,7 @@ func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 		Detail: "An operator has paused " + f.Name() +
 			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
+	p.Detail = wire.QualifyCommands(p.Detail, info.projects.AmbiguousNames())
 	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
 		if !info.Caller.May(access.SeeDependencies) {
 			pausedFunction = "another function"

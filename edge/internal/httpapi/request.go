@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
@@ -28,6 +29,8 @@ type RequestInfo struct {
 	Function *replica.Function
 	// Port is set together with Function if the request arrived on one of the function's own ports.
 	Port *replica.Port
+	// ProjectPort is set if the request arrived on a project's port. Route then holds the translated name.
+	ProjectPort *projects.Port
 	// IsFromRelay is true if the caller is a replica whose X-Forwarded-For, -Proto and -Host reach the function.
 	IsFromRelay bool
 	// OnInternalListener is true if the request arrived on the internal listener.
@@ -56,6 +59,7 @@ type RequestInfo struct {
 	ReceivedAt time.Time
 
 	portConn          *PortConn // nil unless the request arrived on a function's port
+	projects          *projects.Set
 	span              tracing.RequestSpan
 	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
 	stallStream       *stall.Stream  // nil unless the request is an HTTP/2 stream that may stall

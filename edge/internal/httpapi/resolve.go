@@ -64,6 +64,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 		return nil
 	}
 	info.Route = requestRoute
+	if info.ProjectPort != nil {
+		info.Route = info.ProjectPort.TranslateRoute(requestRoute)
+	}
 	info.CallerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
 	info.Caller = a.authenticate(r, identity.caller)
 	return w
@@ -93,7 +96,11 @@ func (a *API) functionForHost(r *http.Request, identity *callerIdentity, info *R
 	if info.OnInternalListener || identity.isEdgeHost {
 		return ""
 	}
-	name, _ := a.Functions.FunctionNameForHost(r.Host, route.PathOf(r.RequestURI))
+	host := r.Host
+	if info.ProjectPort != nil {
+		host = info.ProjectPort.TranslateHost(host)
+	}
+	name, _ := a.Functions.FunctionNameForHost(host, route.PathOf(r.RequestURI))
 	if name != "" && a.StrictOrigins && a.isListedInOwnHosts(name, r.Host) {
 		return ""
 	}

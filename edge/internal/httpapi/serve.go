@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
@@ -58,10 +59,15 @@ func (a *API) beginRequest(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, onInternalListener bool,
 ) *http.Request {
 	*info = RequestInfo{
-		OnInternalListener: onInternalListener, ReceivedAt: time.Now(),
+		OnInternalListener: onInternalListener, ReceivedAt: time.Now(), projects: a.Projects,
 		writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
-	info.portConn, _ = serve.ConnTag(r).(*PortConn)
+	switch tag := serve.ConnTag(r).(type) {
+	case *PortConn:
+		info.portConn = tag
+	case *projects.Port:
+		info.ProjectPort = tag
+	}
 	if a.Tracer != nil && (info.portConn != nil || !isMonitoringRoute(route.Parse(r.RequestURI).Family)) {
 		r, info.span = a.Tracer.StartRequest(r)
 	}

@@ -118,7 +118,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
 	}
-	submit := &wire.JobSubmit{Id: id[:], Job: ref.resolved, Request: body}
+	submit := &wire.JobSubmit{Id: id[:], Job: ref.resolved, Request: info.ProjectPort.TranslateJobRequest(body)}
 	submit.CallerKind, submit.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)

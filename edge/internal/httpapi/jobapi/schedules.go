@@ -63,6 +63,9 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 		refuseInvalidSchedule(w, err)
 		return
 	}
+	for i := range schedules {
+		info.ProjectPort.TranslateFunctions(schedules[i].DependsOn)
+	}
 	options, err := message.ParseCallOptions(http.Header{
 		message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey],
 	})

@@ -1,0 +1,42 @@
+package route
+
+import (
+	"cmp"
+	"net/url"
+	"strings"
+)
+
+// Renamed returns r with the function or job that it names replaced as the maps say. The path and the query that a
+// function receives stay as they are, and so does ForwardedPrefix.
+func (r Route) Renamed(functions, jobs map[string]string) Route {
+	renameJob := func(name string) string { return cmp.Or(jobs[strings.ToLower(name)], name) }
+	switch r.Family {
+	case Job, JobRun, JobLogs, JobSchedule, JobSchedules:
+		r.Name = renameJob(r.Name)
+	case ExplainJob:
+		r.Params = []string{renameJob(r.Params[0])}
+	case Stream:
+		r.Subpath = renameSubscriber(r.Subpath, functions)
+	}
+	if name := functions[r.Name]; name != "" && r.Family.NamesFunction() && !r.RoutedByHost {
+		r.Name = name
+		r.isRenamed = true
+	}
+	if patternByFamily[r.Family].servedByQueue {
+		if query, err := url.ParseQuery(r.Query); err == nil && functions[query.Get("function")] != "" {
+			query.Set("function", functions[query.Get("function")])
+			r.Query = query.Encode()
+		}
+	}
+	return r
+}
+
+// renameSubscriber renames the function in a stream's subpath of the form /functions/NAME/….
+func renameSubscriber(subpath string, functions map[string]string) string {
+	segments := strings.Split(subpath, "/")
+	if len(segments) > 2 && strings.EqualFold(segments[1], "functions") {
+		name, _ := url.PathUnescape(segments[2]) // an invalid name stays
+		segments[2] = cmp.Or(functions[name], segments[2])
+	}
+	return strings.Join(segments, "/")
+}
