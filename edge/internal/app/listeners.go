@@ -245,9 +245,9 @@ func (a *App) buildServers() {
 		MaxConns: publicOptions.MaxConns, MaxPerAddress: publicOptions.MaxPerAddress, Unlimited: publicOptions.Unlimited,
 	})
 	a.adminServer = serve.New(serve.Options{
-		Name: "admin", Handler: serve.Admin{
+		Name: "admin", Handler: a.projects.WithReloadRoute(serve.Admin{
 			Ready: a.checkReady, Metrics: metricsHandler, Profile: options.Listen.EnablePprof,
-		}.Handler(), Log: a.log, HTTP1Only: true, Retirement: &serve.Retirement{},
+		}.Handler()), Log: a.log, HTTP1Only: true, Retirement: &serve.Retirement{},
 	})
 }
 
