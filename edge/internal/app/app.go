@@ -308,6 +308,7 @@ func (a *App) newDashboardCollector() *dashboard.Collector {
 		StartedAt:         time.Now(),
 		PublicPort:        published.Parse(options.Listen.PublishedPorts)[options.Listen.publicPort()],
 		PublicTLS:         a.publicCert != nil,
+		Projects:          a.projects,
 		SubscribeLoadReports: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},

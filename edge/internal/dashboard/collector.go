@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -30,6 +31,8 @@ type Collector struct {
 	StartedAt           time.Time // when this edge started
 	Functions           *replica.Set
 	FunctionTableSynced func() bool
+	// Projects says which names the suggested commands must qualify. It may be nil.
+	Projects *projects.Set
 	// PublicPort and PublicTLS are copied to System.
 	PublicPort int
 	PublicTLS  bool
@@ -132,6 +135,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 			functionHealthInput(f, &totalLoad, asyncCalls, queueStats != nil))
 	}
 	snapshot.addHealthIssues(healthInput, now)
+	snapshot.qualifyCommands(c.Projects.AmbiguousNames())
 	snapshot.Notes = health.DescribeUnreadStreams(queueStats.GetUnreadStreams())
 	return snapshot
 }

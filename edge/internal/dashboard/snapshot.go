@@ -93,6 +93,8 @@ type System struct {
 	// HTTPS.
 	PublicPort int  `json:"Port,omitempty"`
 	PublicTLS  bool `json:"TLS,omitempty"`
+	// AmbiguousNames lists, separated by spaces, the names that a command must qualify under `slimfaas up`.
+	AmbiguousNames string `json:"AmbiguousNames,omitempty"`
 }
 
 // Snapshot is the state of the installation at one moment. Functions is sorted by name.

@@ -35,9 +35,10 @@ export class Copy extends Component {
 
 // Commands lists the commands that call and inspect a function.
 export function Commands({ name, system, noCalls }) {
+  const arg = system.AmbiguousNames?.split(" ").includes(name) ? `${name}.slimfaas` : name;
   const commands = [
-    ...(noCalls ? [] : [`slimfaas call ${name} /`, `slimfaas call ${name} / --async`]), `slimfaas logs ${name} -f`,
-    `slimfaas explain ${name}`, !noCalls && system.Port && `curl -i ${addressOf(name, "", system)}`,
+    ...(noCalls ? [] : [`slimfaas call ${arg} /`, `slimfaas call ${arg} / --async`]), `slimfaas logs ${arg} -f`,
+    `slimfaas explain ${arg}`, !noCalls && system.Port && `curl -i ${addressOf(name, "", system)}`,
   ];
   return html`
     <div class="commands">
