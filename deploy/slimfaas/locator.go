@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/up"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -37,6 +37,7 @@ type edgeConnector struct {
 	kubernetesNamespace string // from the -n flag; if set, connect opens a tunnel
 
 	tunnelClosed <-chan struct{} // closed when the port-forward into the namespace ends
+	target       *localTarget    // set once a command is known to address a local stack
 }
 
 // connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
@@ -51,6 +52,13 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 		connector.tunnelClosed = closed
 		// The last argument is called when the client is closed.
 		return cli.NewEdge(address, apiKey, stop)
+	}
+	if target := connector.target; target != nil {
+		edge, err := cli.NewEdge(target.url, apiKey, nil)
+		if err == nil {
+			edge.Processes = processLogs{target.Dir}
+		}
+		return edge, err
 	}
 	if address != "" {
 		return cli.NewEdge(address, apiKey, nil)
@@ -85,11 +93,7 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 
 // localStacks returns the running stacks for the working directory.
 func localStacks(ctx context.Context, environ []string) []local.Stack {
-	dir, err := os.Getwd()
-	if err != nil {
-		return nil // a deleted directory has no stack
-	}
-	return local.FindRunningStacks(ctx, dir, environ)
+	return local.FindRunningStacks(ctx, up.WorkingDir(environ), environ)
 }
 
 // forwardedAddress matches the local address in the output of `kubectl port-forward`.

@@ -32,6 +32,7 @@ func (connector *edgeConnector) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
 	c.Long = c.Short + `.
 
+NAME may also be a process of a local project.
 The names edge, queue and scaler select the logs of those SlimFaas components.`
 	run := func(c *cobra.Command, args []string) error {
 		if len(args) == 0 { // --functions or --all
@@ -45,11 +46,7 @@ The names edge, queue and scaler select the logs of those SlimFaas components.`
 				return edgeErr
 			}
 		}
-		query := url.Values{}
-		for _, name := range []string{"tail", "follow", "since", "timestamps"} {
-			query.Set(name, c.Flag(name).Value.String())
-		}
-		options, err := logquery.Parse(query, time.Now())
+		options, err := logquery.Parse(logQuery(c), time.Now())
 		if err != nil {
 			return err
 		}
@@ -67,6 +64,15 @@ The names edge, queue and scaler select the logs of those SlimFaas components.`
 		return group.Wait()
 	}
 	c.RunE = func(c *cobra.Command, args []string) error { return connector.runWithTailHint(c, args, run) }
+}
+
+// logQuery returns the flags of the `logs` command as a query for package logquery.
+func logQuery(c *cobra.Command) url.Values {
+	query := url.Values{}
+	for _, name := range []string{"tail", "follow", "since", "timestamps"} {
+		query.Set(name, c.Flag(name).Value.String())
+	}
+	return query
 }
 
 // runWithTailHint calls run, and explains -n if it has a number that was probably meant as in `docker logs -n`.
@@ -217,7 +223,7 @@ func logFiles(dir, name string) (files []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing the logs: %w", err)
 	}
-	pattern := regexp.MustCompile(`^(fn-|process-)?` + regexp.QuoteMeta(name) + `(-\d+)?\.log$`)
+	pattern := regexp.MustCompile(fmt.Sprintf(`^((fn-)?%[1]s(-\d+)?|process-%[1]s)\.log$`, regexp.QuoteMeta(name)))
 	for _, entry := range entries {
 		if pattern.MatchString(entry.Name()) {
 			files = append(files, filepath.Join(dir, entry.Name()))

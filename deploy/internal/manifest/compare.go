@@ -42,6 +42,7 @@ func (m *Manifest) valuesOutsideFunctions() map[string]any {
 		if p.EnvironmentFile != "" {
 			p.Environment = nil
 		}
+		p.SkipsWatch = false // it concerns only the watcher, which a reload replaces
 		values["processes."+p.Name] = p
 	}
 	return values

@@ -110,6 +110,8 @@ type Function struct {
 	// Inherits holds the NAME=value lines that its processes inherit. If it is nil, they inherit the
 	// supervisor's environment.
 	Inherits []string `json:"-"`
+	// ProjectURL replaces the stack's URL as SLIMFAAS_URL, if it is set.
+	ProjectURL string `json:"-"`
 }
 
 // MaxReplicas returns the largest number of replicas that the annotations allow: Scale.ReplicaMax if it is
@@ -138,6 +140,7 @@ type Job struct {
 	Configuration job.Configuration `json:"Configuration"` // with defaults filled in
 	Problems      []string          `json:"Problems"`      // invalid settings, replaced by defaults
 	Inherits      []string          `json:"-"`             // the inherited environment; see Function
+	ProjectURL    string            `json:"-"`             // see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
@@ -153,7 +156,8 @@ type Process struct {
 	Port        int               `json:"Port"`     // 0 if it has none, or if AutoPort is set
 	AutoPort    bool              `json:"AutoPort"` // allocate a port from Manifest.Ports
 	Restart     RestartPolicy     `json:"Restart"`
-	Inherits    []string          `json:"-"` // the inherited environment; see Function
+	SkipsWatch  bool              `json:"SkipsWatch,omitempty"` // see Function
+	Inherits    []string          `json:"-"`                    // the inherited environment; see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function

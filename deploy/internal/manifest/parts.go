@@ -63,7 +63,7 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	return p, nil
 }
 
-// Rename renames functions, jobs and processes, and updates the dependencies on renamed functions. Each map
+// Rename renames functions, jobs and processes, and updates the references to renamed functions. Each map
 // goes from the declared name to the new one.
 func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	renameDependencies := func(names []string) []string {
@@ -84,9 +84,24 @@ func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	for i := range p.Jobs {
 		j := &p.Jobs[i]
 		j.Name, j.Configuration.DependsOn = newNameOf(jobs, j.Name), renameDependencies(j.Configuration.DependsOn)
+		j.Configuration.JobCallbackFunction = newNameOf(functions, j.Configuration.JobCallbackFunction)
+		for k := range j.Configuration.Schedules {
+			schedule := &j.Configuration.Schedules[k]
+			schedule.DependsOn = renameDependencies(schedule.DependsOn)
+		}
 	}
 	for i := range p.Processes {
 		p.Processes[i].Name = newNameOf(processes, p.Processes[i].Name)
+	}
+}
+
+// SetProjectURL sets the ProjectURL of all functions and jobs.
+func (p *Parts) SetProjectURL(url string) {
+	for i := range p.Functions {
+		p.Functions[i].ProjectURL = url
+	}
+	for i := range p.Jobs {
+		p.Jobs[i].ProjectURL = url
 	}
 }
 

@@ -382,6 +382,7 @@ func (b *manifestBuilder) addProcess(m *Manifest, f field) {
 	// The default of 0 means that no timeout is set.
 	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 0)
+	out.SkipsWatch = !b.readBool(n.get("watch"), keyPath+".watch", true)
 	switch port := n.get("port"); {
 	case port == nil, strings.EqualFold(port.text, "none"):
 	case strings.EqualFold(port.text, "auto"):

@@ -105,7 +105,7 @@ var root = object(map[string]*shape{
 	}).withHints(jobHints)),
 	"processes": each(object(map[string]*shape{
 		"command": stringOrList, "workingDirectory": stringValue, "environment": stringMap, "environmentFile": stringValue,
-		"port": stringValue, "restartPolicy": stringValue,
+		"port": stringValue, "restartPolicy": stringValue, "watch": stringValue,
 		"shutdown": object(map[string]*shape{"timeoutSeconds": stringValue}),
 	}).withHints(processHints)),
 }).withHints(rootHints)

@@ -213,6 +213,10 @@ sections:
         values: ["always", "onFailure", "never"]
         default: always
         description: When the process is restarted after it exits.
+      - name: processes.NAME.watch
+        type: boolean
+        default: "true"
+        description: Whether `slimfaas up --watch` restarts the process when a file changes.
       - name: processes.NAME.shutdown
         type: mapping
         description: How the process is stopped.

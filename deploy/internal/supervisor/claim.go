@@ -85,7 +85,11 @@ func (s *stack) commandsToDiscardCalls(ctx context.Context, name string, environ
 			commands = append(commands, store.command)
 		}
 	}
-	return strings.Join(commands, " and "), nil
+	text := strings.Join(commands, " and ")
+	if s.isShared() { // the project that reads this declares the name too
+		text = wire.QualifyCommands(text, []string{name})
+	}
+	return text, nil
 }
 
 // conflictingNames returns the registry entries that keep a project's function from having the name declared

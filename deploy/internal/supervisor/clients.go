@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -47,10 +48,12 @@ type clientSet struct {
 // clientSession owns the names of one client's functions, jobs and processes.
 type clientSession struct {
 	isLeaving bool // the client has disconnected, but its processes may still be running
+	// newNames are those that the project did not own before, until removeInheritedLogs has seen them.
+	newNames []nameEntry
 }
 
 func newClientSet(state stateDir, stopStack func(error)) (*clientSet, error) {
-	names, err := readNameRegistry(state.path("names.json"))
+	names, err := readNameRegistry(state.path(statedir.NamesFile))
 	if err != nil {
 		return nil, err
 	}
@@ -130,21 +133,28 @@ func (c *clientSet) tryAcquireNames(
 	c.names.pruneMissingProjects(func(entry nameEntry) bool { return c.sessionByName[entry] != nil })
 	var entries []nameEntry
 	assignedNames := map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
-	assign := func(kind, declared string) {
-		assigned := c.names.assign(kind, projectDir, declared)
-		assignedNames[kind][declared] = assigned
-		entries = append(entries, nameEntry{
-			Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared,
-		})
+	declare := func(kind, name string) {
+		entries = append(entries, nameEntry{Kind: kind, ProjectDir: projectDir, DeclaredName: name})
 	}
 	for i := range projectParts.Functions {
-		assign(functionKind, projectParts.Functions[i].Name)
+		declare(functionKind, projectParts.Functions[i].Name)
 	}
 	for i := range projectParts.Jobs {
-		assign(jobKind, projectParts.Jobs[i].Name)
+		declare(jobKind, projectParts.Jobs[i].Name)
 	}
 	for i := range projectParts.Processes {
-		assign(processKind, projectParts.Processes[i].Name)
+		declare(processKind, projectParts.Processes[i].Name)
+	}
+	// Longer names go first, so that api does not become api-2 if the project declares that too.
+	longestFirst := slices.Clone(entries)
+	slices.SortStableFunc(longestFirst, func(a, b nameEntry) int { return len(b.DeclaredName) - len(a.DeclaredName) })
+	knownCount := len(c.names.entries)
+	for _, entry := range longestFirst {
+		assignedNames[entry.Kind][entry.DeclaredName] = c.names.assign(entry.Kind, projectDir, entry.DeclaredName)
+	}
+	session.newNames = append(session.newNames, c.names.entries[knownCount:]...)
+	for i, entry := range entries {
+		entries[i].Name = assignedNames[entry.Kind][entry.DeclaredName]
 	}
 	for _, entry := range entries {
 		if owner := c.sessionByName[entry]; owner != nil && owner.isLeaving {
@@ -188,19 +198,25 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		s.clients.removeClient(nil)
 		return err
 	}
+	defer s.closeUnusedProjectPorts()
 	defer s.clients.releaseNames(session, func(nameEntry) bool { return true })
 	s.opts.Log.Info("client attached", "folder", request.Folder)
+	removedLogs := s.removeInheritedLogs(session)
 	reservedPorts, err := s.reserveEdgePorts(projectParts.Functions, request.Port)
 	joined := &project{
 		request: request, session: session, functions: projectParts.Functions, names: assignedNames[functionKind],
-		ports: reservedPorts,
+		jobs: projectParts.Jobs, jobNames: assignedNames[jobKind], ports: reservedPorts,
 	}
 	defer func() { s.releaseEdgePorts(joined.ports) }()
+	if err == nil {
+		err = s.publishNames(ctx, joined)
+	}
 	if err != nil {
 		s.clients.removeClient(session)
 		return err
 	}
-	processes, err := s.startProject(projectParts)
+	projectParts.SetProjectURL(joined.url())
+	joined.processes, err = s.startProject(projectParts, joined.url)
 	if err == nil {
 		sessionID := s.allowReloads(joined)
 		send(wire.LocalJoined{
@@ -208,11 +224,13 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			Jobs:    assignedNames[jobKind],
 			Renamed: s.clients.explainRenames(assignedNames[functionKind], conflictReasons),
 			URL:     s.url, Dashboard: s.internalURL(), Session: sessionID,
+			ProjectURL: joined.url(), RemovedLogs: removedLogs, ReloadsJobs: true,
 			// clientMessages are the notes that every client prints, whatever its project.
 			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
 		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
 			s.wakeThroughScaler(ctx, withoutGroupRivals(projectParts.Functions, s.plan.stateDir.isPaused), request.Environ)
+			s.awaitJobs(ctx, projectParts.Jobs, nil, request.Environ)
 			portURLs, notes := s.awaitEdgePorts(ctx, projectParts.Functions, reservedPorts)
 			if shortage, _ := s.diskShortage(ctx); shortage != "" {
 				notes = append(notes, "warning: "+shortage)
@@ -228,11 +246,11 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			}
 			err = fmt.Errorf("the stack is stopping: %w", err)
 		}
-		projectParts.Functions = s.endReloads(sessionID)
+		projectParts = s.endReloads(sessionID)
 	}
 	s.opts.Log.Info("client detached", "folder", request.Folder)
 	if s.clients.removeClient(session) && s.lifetimeCtx.Err() == nil {
-		s.stopProject(projectParts, processes)
+		s.stopProject(projectParts, joined.processes)
 	}
 	return err
 }
@@ -242,7 +260,8 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []string) {
 	for i := range functions {
 		if name := functions[i].Name; s.plan.stateDir.isPaused(name) {
-			notes = append(notes, name+" is paused, and does not start until you run `slimfaas resume "+name+"`")
+			notes = append(notes,
+				s.qualifyCommands(name+" is paused, and does not start until you run `slimfaas resume "+name+"`"))
 		}
 	}
 	return notes
@@ -250,7 +269,7 @@ func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []s
 
 // startProject starts a project's functions, jobs and processes, either all of them or none. It returns the
 // restarters that keep the manifest's long-running processes alive.
-func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarter, err error) {
+func (s *stack) startProject(projectParts manifest.Parts, projectURL func() string) (processes []*restarter, err error) {
 	for i, f := range projectParts.Functions {
 		// Make the function reachable at NAME.localhost.
 		projectParts.Functions[i] = f.WithHost()
@@ -281,7 +300,7 @@ func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarte
 		return nil, localapi.ErrStopping
 	}
 	for i, p := range projectParts.Processes {
-		r := s.startProcess(p, processPorts[i])
+		r := s.startProcess(p, processPorts[i], projectURL)
 		if p.AutoPort {
 			r.allocatedPort = processPorts[i]
 		}

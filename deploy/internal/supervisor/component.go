@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/keys"
@@ -234,6 +235,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 	if p.acceptsClients {
 		overrides["EDGE_STRICT_ORIGINS"] = "true"
 		overrides["EDGE_LISTEN_PORTS"] = p.listenPorts().String()
+	}
+	if p.acceptsClients && i == 0 {
+		overrides["EDGE_PROJECTS_FILE"] = p.stateDir.path(statedir.ProjectsFile)
 	}
 	return p.componentSpec(name, "edge", defaults, overrides)
 }

@@ -23,7 +23,8 @@ import (
 )
 
 // A function without an HTTP port in SlimFaas/Listen gets an automatic one from this range, which lies below the
-// ephemeral ports of Linux and macOS. automaticPortsFile remembers the port of each function name.
+// ephemeral ports of Linux and macOS. automaticPortsFile remembers the port of each function name, and of each
+// project directory that has one.
 const (
 	firstAutomaticPort = 31000
 	automaticPortCount = 1000
@@ -70,7 +71,7 @@ func (s *stack) reserveEdgePorts(functions []manifest.Function, requiredPort int
 	}
 	path := s.plan.stateDir.path(automaticPortsFile)
 	remembered := readAutomaticPorts(path)
-	maps.DeleteFunc(remembered, func(name string, _ int) bool { return !s.clients.isFunctionName(name) })
+	maps.DeleteFunc(remembered, func(name string, _ int) bool { return !s.clients.isRegistered(name) })
 	for i, f := range functions {
 		if !f.AcceptsHTTPPort() || f.HasHTTPPort() || len(f.Spec.Listen) == function.MaxListenPorts {
 			continue
@@ -89,11 +90,15 @@ func (s *stack) reserveEdgePorts(functions []manifest.Function, requiredPort int
 		}
 		functions[i] = f.WithHTTPPort(port)
 	}
+	return result, writeAutomaticPorts(path, remembered)
+}
+
+func writeAutomaticPorts(path string, remembered map[string]int) error {
 	text, err := json.MarshalIndent(remembered, "", "  ")
 	if err != nil {
-		return result, fmt.Errorf("encoding the functions' ports: %w", err)
+		return fmt.Errorf("encoding the functions' ports: %w", err)
 	}
-	return result, atomicfile.WriteSync(path, text)
+	return atomicfile.WriteSync(path, text)
 }
 
 // releaseEdgePorts undoes reserveEdgePorts.
@@ -165,8 +170,8 @@ func (s *stack) awaitEdgePorts(
 				continue
 			}
 			if !s.awaitEdgePort(ctx, p.Port) {
-				notes = append(notes, fmt.Sprintf("warning: port %d is not open for %s; `slimfaas explain %s` says why",
-					p.Port, f.Name, f.Name))
+				notes = append(notes, s.qualifyCommands(fmt.Sprintf(
+					"warning: port %d is not open for %s; `slimfaas explain %s` says why", p.Port, f.Name, f.Name)))
 				continue
 			}
 			urls[f.Name] = append(urls[f.Name], s.plan.portURL(p))
@@ -232,9 +237,11 @@ func (p launchPlan) listenPorts() (ranges function.PortRanges) {
 	return ranges
 }
 
-// isFunctionName reports whether a project owns the function name, whether or not it is running.
-func (c *clientSet) isFunctionName(name string) bool {
+// isRegistered reports whether key is the name of a function or the directory of a project, running or not.
+func (c *clientSet) isRegistered(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.names.entries, matchAssignedName(name))
+	return slices.ContainsFunc(c.names.entries, func(entry nameEntry) bool {
+		return entry.ProjectDir == key || matchAssignedName(key)(entry)
+	})
 }

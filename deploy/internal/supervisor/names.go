@@ -8,28 +8,22 @@ import (
 	"os"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
 // The kinds of things that have a name in a stack: a local SlimFaas, which several projects can share. A
 // project is a directory with a manifest.
 const (
-	functionKind = "function"
-	jobKind      = "job"
-	processKind  = "process"
+	functionKind = statedir.FunctionKind
+	jobKind      = statedir.JobKind
+	processKind  = statedir.ProcessKind
 )
 
 // maxNameLength is the length limit of a name, by kind.
 var maxNameLength = map[string]int{functionKind: 63, jobKind: 30, processKind: 63}
 
-// nameEntry records which project owns a name. Queued asynchronous requests are stored under the function's
-// name, so a project must get the same names at its next start, even if other projects have run in between.
-type nameEntry struct {
-	Kind         string `json:"kind"`
-	Name         string `json:"name"` // the name that is unique within the stack
-	ProjectDir   string `json:"folder"`
-	DeclaredName string `json:"as"` // the name in the project's manifest
-}
+type nameEntry = statedir.NameEntry
 
 // nameRegistry stores the owners of names in a file.
 type nameRegistry struct {
@@ -38,29 +32,19 @@ type nameRegistry struct {
 }
 
 func readNameRegistry(path string) (*nameRegistry, error) {
-	r := &nameRegistry{path: path}
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return r, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &r.entries)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the function name registry: %w; remove %s to reset it",
-			err, path)
-	}
-	return r, nil
+	entries, err := statedir.ReadNames(path)
+	return &nameRegistry{path: path, entries: entries}, err
 }
 
 // assign returns the stack-wide name for a name that a project declares, and records it. If another project
 // has the name, a number is appended.
 func (r *nameRegistry) assign(kind, projectDir, declaredName string) string {
 	taken := map[string]bool{}
-	for _, entry := range r.entries {
+	for i, entry := range r.entries {
 		switch {
 		case entry.Kind != kind:
 		case entry.ProjectDir == projectDir && entry.DeclaredName == declaredName:
+			r.entries[i].IsRetired = false
 			return entry.Name
 		default:
 			taken[entry.Name] = true

@@ -21,10 +21,10 @@ const maxReportedExits = 3
 func prefixedProcessName(name string) string { return wire.LocalHelperPrefix + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it according to its restart
-// policy. port is 0 if the process has none.
-func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
+// policy. port is 0 if the process has none. projectURL returns its SLIMFAAS_URL, or "" for that of the stack.
+func (s *stack) startProcess(proc manifest.Process, port int, projectURL func() string) *restarter {
 	r := s.newRestarter(prefixedProcessName(proc.Name), proc.Restart, func() process.Spec {
-		return s.processSpec(proc, port)
+		return s.processSpec(proc, port, cmp.Or(projectURL(), s.url))
 	})
 	r.isHelper = true
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
@@ -44,7 +44,7 @@ func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
-func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
+func (s *stack) processSpec(proc manifest.Process, port int, url string) process.Spec {
 	// Several projects can add their processes to one running supervisor. proc.Inherits is then the
 	// environment of the `slimfaas up` command that added this one. Otherwise it is nil.
 	inherited := proc.Inherits
@@ -52,7 +52,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 		inherited = s.opts.Environ
 	}
 	env := manifest.NewVariables(inherited)
-	env["SLIMFAAS_URL"] = s.url
+	env["SLIMFAAS_URL"] = url
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
@@ -87,6 +87,10 @@ func (s *stack) handleRestart(request wire.LocalRestart) error {
 	if i < 0 {
 		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknownFunction)
 	}
-	s.processes[i].restartRequested.Send()
+	if request.EvenIfExited {
+		s.processes[i].startRequested.Send()
+	} else {
+		s.processes[i].restartRequested.Send()
+	}
 	return nil
 }

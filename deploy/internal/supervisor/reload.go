@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -15,14 +16,24 @@ import (
 
 // project is the part of a join that a reload reads and replaces.
 type project struct {
-	request wire.LocalJoin
-	session *clientSession
+	request   wire.LocalJoin
+	session   *clientSession
+	processes []*restarter
+	portURL   atomic.Value // a string, once the project has a port
 
 	mu        sync.Mutex          // held during a reload; guards the fields below
 	functions []manifest.Function // as they run: with their assigned names, host names and ports
 	names     map[string]string   // the assigned name of each declared function
+	jobs      []manifest.Job
+	jobNames  map[string]string // like names
 	ports     edgePorts
 	hasEnded  bool
+}
+
+// url returns the URL of the project's port, or "" if it has none.
+func (p *project) url() string {
+	url, _ := p.portURL.Load().(string)
+	return url
 }
 
 // allowReloads returns the ID with which the client can reload p.
@@ -34,8 +45,8 @@ func (s *stack) allowReloads(p *project) (sessionID string) {
 	return sessionID
 }
 
-// endReloads undoes allowReloads, waits for a reload in progress, and returns the project's final functions.
-func (s *stack) endReloads(sessionID string) []manifest.Function {
+// endReloads undoes allowReloads, waits for a reload in progress, and returns the project's final functions and jobs.
+func (s *stack) endReloads(sessionID string) manifest.Parts {
 	s.mu.Lock()
 	p := s.projects[sessionID]
 	delete(s.projects, sessionID)
@@ -43,10 +54,10 @@ func (s *stack) endReloads(sessionID string) []manifest.Function {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hasEnded = true
-	return p.functions
+	return manifest.Parts{Functions: p.functions, Jobs: p.jobs}
 }
 
-// reload makes a project's functions match the request. Those that are unchanged keep running.
+// reload makes a project's functions and jobs match the request. Those that are unchanged keep running.
 func (s *stack) reload(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error) {
 	s.mu.Lock()
 	p := s.projects[request.Session]
@@ -63,10 +74,9 @@ func (s *stack) reload(ctx context.Context, request wire.LocalReload) (wire.Loca
 	if err != nil {
 		return wire.LocalJoined{}, fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
 	}
-	defer s.clients.releaseNames(p.session, func(entry nameEntry) bool {
-		return entry.Kind == functionKind && p.names[entry.DeclaredName] == ""
-	})
-	result, err := s.assignNamesAndPorts(ctx, p, parts.Functions)
+	parts.Processes = nil
+	defer s.releaseRemovedNames(ctx, p)
+	result, err := s.assignNamesAndPorts(ctx, p, parts)
 	if err != nil {
 		return result, err
 	}
@@ -76,25 +86,49 @@ func (s *stack) reload(ctx context.Context, request wire.LocalReload) (wire.Loca
 	}
 	p.functions = parts.Functions
 	p.names = result.Names
+	if err := s.replaceJobs(ctx, p, parts.Jobs, result.Changes); err != nil {
+		return result, err
+	}
+	p.jobs = parts.Jobs
+	p.jobNames = result.Jobs
 	result.PortURLs, result.Notes = s.awaitEdgePorts(ctx, p.functions, p.ports)
 	result.Notes = append(result.Notes, s.pausedFunctionMessages(p.functions)...)
 	return result, nil
 }
 
-// assignNamesAndPorts completes the functions in place, as Join does. Those that are running keep what they have.
+// releaseRemovedNames ends the use of the names that a project no longer declares.
+func (s *stack) releaseRemovedNames(ctx context.Context, p *project) {
+	s.clients.releaseNames(p.session, func(entry nameEntry) bool {
+		return (entry.Kind == functionKind && p.names[entry.DeclaredName] == "") ||
+			(entry.Kind == jobKind && p.jobNames[entry.DeclaredName] == "")
+	})
+	if err := s.publishNames(ctx, p); err != nil {
+		s.opts.Log.Warn("removed names are still translated", "folder", p.request.Folder, "err", err)
+	}
+}
+
+// assignNamesAndPorts completes the parts in place, as Join does. Those that are running keep what they have.
 func (s *stack) assignNamesAndPorts(
-	ctx context.Context, p *project, functions []manifest.Function,
+	ctx context.Context, p *project, parts manifest.Parts,
 ) (result wire.LocalJoined, err error) {
+	functions := parts.Functions
 	var conflictReasons map[string]string
 	if p.request.ExactNames {
 		added := slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return p.names[f.Name] != "" })
 		conflictReasons = s.reclaimNames(ctx, p.request, added)
 	}
-	assignedNames, err := s.clients.acquireNames(ctx, p.session, p.request.Folder, &manifest.Parts{Functions: functions})
+	assignedNames, err := s.clients.acquireNames(ctx, p.session, p.request.Folder, &parts)
 	if err != nil {
 		return result, err
 	}
+	result.RemovedLogs = s.removeInheritedLogs(p.session)
+	if err := s.publishNames(ctx, p); err != nil {
+		return result, err
+	}
+	result.ProjectURL = p.url()
+	parts.SetProjectURL(result.ProjectURL)
 	result.Names = assignedNames[functionKind]
+	result.Jobs = assignedNames[jobKind]
 	result.Renamed = s.clients.explainRenames(result.Names, conflictReasons)
 	s.releaseEdgePorts(p.ports) // the edge keeps listening on them meanwhile
 	p.ports, err = s.reserveEdgePorts(functions, 0)

@@ -31,6 +31,7 @@ type restarter struct {
 	buildSpec        func() process.Spec // called for each start
 	policy           manifest.RestartPolicy
 	restartRequested notify.Signal // restarts the process now, unless it has exited and the policy forbids a restart
+	startRequested   notify.Signal // like restartRequested, whatever the policy
 
 	processManager *process.Manager
 	// publishStatus is called after each start and each exit, to report whether the process is alive.
@@ -65,7 +66,7 @@ func (r *restarter) shutdown() {
 }
 
 func (r *restarter) run() {
-	defer r.publishStatus(wire.LocalComponent{Name: r.name})
+	defer r.publishStatus(wire.LocalComponent{Name: r.name, Removed: r.isHelper})
 	delay, exitCount := minRestartDelay, 0
 	for {
 		startedAt := time.Now()
@@ -86,15 +87,8 @@ func (r *restarter) run() {
 			if r.onExit != nil {
 				r.onExit(reason, exitCount, willRestart)
 			}
-			if !willRestart {
-				<-r.stopCh
-				return
-			}
-			select {
-			case <-r.stopCh:
-			case <-r.restartRequested:
+			if r.awaitNextStart(willRestart, delay) {
 				exitCount = 0
-			case <-time.After(delay):
 			}
 			delay = min(2*delay, maxRestartDelay)
 		}
@@ -104,6 +98,26 @@ func (r *restarter) run() {
 		default:
 		}
 	}
+}
+
+// awaitNextStart waits after an exit until the process is to start again, or until shutdown. It reports whether the
+// start was requested.
+func (r *restarter) awaitNextStart(willRestart bool, delay time.Duration) bool {
+	var restartRequested notify.Signal
+	var delayEnded <-chan time.Time
+	if willRestart {
+		restartRequested = r.restartRequested
+		delayEnded = time.After(delay)
+	}
+	select {
+	case <-r.stopCh:
+		return false
+	case <-delayEnded:
+		return false
+	case <-restartRequested:
+	case <-r.startRequested:
+	}
+	return true
 }
 
 // runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart, which sets
@@ -151,6 +165,8 @@ func (r *restarter) awaitExit(p *process.Process) bool {
 		case <-r.stopCh:
 			return false
 		case <-r.restartRequested:
+			return false
+		case <-r.startRequested:
 			return false
 		}
 	}

@@ -140,6 +140,9 @@ func (s *stack) serve(ctx context.Context, token string) error {
 		if err != nil {
 			return err
 		}
+		if _, err := s.writeProjects(); err != nil {
+			return err
+		}
 		// Joins handles the clients' requests to add a project.
 		options.Joins = s
 		options.Reload = s.reload
@@ -267,7 +270,8 @@ type stack struct {
 	clientMessages []string        // printed by each `slimfaas up` that adds a project
 	clients        *clientSet      // nil unless Options.AcceptClients is set
 
-	edgePortsMu sync.Mutex // serializes reserveEdgePorts
+	edgePortsMu  sync.Mutex // serializes reserveEdgePorts and reserveProjectPort
+	projectPorts projectPorts
 
 	mu       sync.Mutex // guards stopping and projects, and guards processes while the stack runs
 	stopping bool
@@ -297,7 +301,7 @@ func newStack(
 			acceptsClients:  o.AcceptClients,
 		},
 		portAllocator: ports.NewAllocator(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
-		projects: map[string]*project{},
+		projects: map[string]*project{}, projectPorts: projectPorts{byDir: map[string]int{}},
 	}
 	functions := m.Functions
 	if o.DockerDriverDir == "" {
@@ -392,6 +396,7 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 	}
 	return &restarter{
 		name: name, buildSpec: spec, policy: policy, restartRequested: notify.NewSignal(),
+		startRequested: notify.NewSignal(),
 		processManager: s.processManager, publishStatus: s.fleet.PublishComponent, forceStopCh: s.opts.ForceStopCh,
 		log:    s.opts.Log,
 		stopCh: make(chan struct{}),
@@ -420,7 +425,7 @@ func (s *stack) startAll() error {
 			}
 		}
 		s.mu.Lock()
-		s.processes = append(s.processes, s.startProcess(p, port))
+		s.processes = append(s.processes, s.startProcess(p, port, func() string { return s.url }))
 		s.mu.Unlock()
 	}
 	return nil

@@ -41,11 +41,8 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 	}
 	addRunning := func(sockets ...string) {
 		for _, socket := range sockets {
-			if !ownedByCurrentUser(socket) {
-				continue
-			}
-			if status, err := fetchStatus(ctx, filepath.Dir(socket)); err == nil {
-				stacks = append(stacks, Stack{Dir: filepath.Dir(socket), Status: status})
+			if stack, isRunning := OpenStack(ctx, filepath.Dir(socket)); isRunning {
+				stacks = append(stacks, stack)
 			}
 		}
 	}
@@ -62,6 +59,28 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 		}
 		dir = parent
 	}
+}
+
+// OpenStack returns this user's running stack with the given state directory.
+func OpenStack(ctx context.Context, dir string) (stack Stack, isRunning bool) {
+	if !ownedByCurrentUser(filepath.Join(dir, wire.LocalSocket)) {
+		return Stack{}, false
+	}
+	status, err := fetchStatus(ctx, dir)
+	return Stack{Dir: dir, Status: status}, err == nil
+}
+
+// Restart asks the stack's supervisor for a restart, and does not wait for it.
+func (s Stack) Restart(ctx context.Context, request wire.LocalRestart) error {
+	token, err := secret.Read(filepath.Join(s.Dir, "secrets"), keys.AgentTokenFile)
+	if err != nil {
+		return err
+	}
+	_, result, err := localapi.NewClient(s.Dir, token).PostScaleRequest(ctx, wire.LocalPathRestart, request)
+	if err == nil && result.Error != "" {
+		return errors.New(result.Error)
+	}
+	return err
 }
 
 // fetchStatus requests the status from the supervisor whose state directory is dir. The supervisor's API,

@@ -54,6 +54,9 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions ses
 func (o *options) backgroundArgs(command []string) []string {
 	args := []string{"up", "--" + backgroundFlag, "--name=" + o.functionName, fmt.Sprint("--watch=", o.watch)}
 	args = append(args, fmt.Sprint("--port=", o.port))
+	if o.isolated {
+		args = append(args, isolatedArg)
+	}
 	for _, file := range o.manifestFiles {
 		args = append(args, "--file="+file)
 	}

@@ -52,3 +52,11 @@ func findLockHolder(file *os.File) (pid int, isHeld bool) {
 	}
 	return max(0, int(lock.Pid)), true
 }
+
+// resumeProcess continues a process that Ctrl-Z has suspended, with the rest of its pipeline.
+func resumeProcess(pid int) {
+	if group, err := unix.Getpgid(pid); err == nil && group == pid {
+		pid = -group
+	}
+	_ = unix.Kill(pid, unix.SIGCONT) // fails only if it has exited
+}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -19,31 +18,40 @@ import (
 // NewDown returns the command that stops what `slimfaas up` runs for the working directory.
 func NewDown(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use:   "down",
+		Use:   "down [NAME | DIRECTORY]",
 		Short: "Stop the application in this directory",
 		Long: `Stop this directory's functions, processes and jobs gracefully, as Ctrl-C does, and wait until they exit.
 
+It also works in a subdirectory. To stop another project, even one whose directory is gone, give its directory,
+the last element of that path, or the name of one of its functions.
+
 Other directories keep running. Pending async calls are kept for the next "slimfaas up".`,
-		Example:           "  slimfaas down",
-		Args:              cli.ArgsBetween(0, 0, ""),
+		Example:           "  slimfaas down\n  slimfaas down shop",
+		Args:              cli.ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(c *cobra.Command, _ []string) error {
-			projectDir, err := os.Getwd()
-			if err != nil {
-				return fmt.Errorf("getting the working directory: %w", err)
-			}
+		RunE: func(c *cobra.Command, args []string) error {
 			sessions, err := openRegistry(environ)
 			if err != nil {
 				return err
 			}
-			return stopProjectSessions(c.Context(), sessions, statedir.CanonicalPath(projectDir), c.OutOrStdout())
+			scope := NewScope(WorkingDir(environ), environ)
+			projectDir := scope.enclosingProject()
+			if len(args) > 0 {
+				projectDir, err = scope.findProject(args[0])
+				if err != nil {
+					return err
+				}
+			}
+			return stopProjectSessions(c.Context(), sessions, projectDir, len(args) == 0, c.OutOrStdout())
 		},
 	}
 }
 
 // stopProjectSessions stops every session (a running `slimfaas up`) of the project directory, and prints the
-// outcome.
-func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectDir string, out io.Writer) error {
+// outcome. With orStartedThere, it also stops those that were started there with -f.
+func stopProjectSessions(
+	ctx context.Context, sessions sessionRegistry, projectDir string, orStartedThere bool, out io.Writer,
+) error {
 	running, err := sessions.listRunning()
 	if err != nil {
 		return err
@@ -53,7 +61,7 @@ func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectD
 	for _, s := range running {
 		// The open file is how stop sees that the session has released its lock, and so has exited.
 		defer s.file.Close()
-		if s.ProjectDir != projectDir && s.WorkingDir != projectDir {
+		if s.ProjectDir != projectDir && (!orStartedThere || s.WorkingDir != projectDir) {
 			otherProjectDirs = append(otherProjectDirs, s.ProjectDir)
 			continue
 		}
@@ -89,6 +97,7 @@ func (s runningSession) stop(ctx context.Context, out io.Writer) error {
 	if err != nil && !s.hasExited() {
 		return fmt.Errorf("stopping `slimfaas up` (pid %d): %w", s.pid, err)
 	}
+	resumeProcess(s.pid)
 	for !s.hasExited() {
 		if !notify.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("no longer waiting; the shutdown continues: %w", ctx.Err())

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -96,20 +97,23 @@ type logFollower struct {
 	stateDir        string
 	startOffsets    map[string]int64 // by file name: the size of each log when the logFollower was created
 	cancelFollowers func()
-	// startFollowing runs followLog in a new goroutine, with the context that cancelFollowers cancels.
-	startFollowing func(path string, offset int64, onLine func(string))
+	// startFollowing runs followLog in a new goroutine, until stop or cancelFollowers is called.
+	startFollowing func(path string, offset int64, onLine func(string)) (stop func())
 	goroutines     sync.WaitGroup
 
-	mu            sync.Mutex
-	followedPaths []string
+	mu         sync.Mutex // guards stopByPath and startOffsets
+	stopByPath map[string]func()
 }
 
 // newLogFollower returns a follower that outlives ctx: applications still print while they shut down.
 func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	f := &logFollower{stateDir: stateDir, startOffsets: logSizes(filepath.Join(stateDir, "logs")), cancelFollowers: stop}
-	f.startFollowing = func(path string, offset int64, onLine func(string)) {
+	f.stopByPath = map[string]func(){}
+	f.startFollowing = func(path string, offset int64, onLine func(string)) func() {
+		ctx, stop := context.WithCancel(ctx)
 		f.goroutines.Go(func() { followLog(ctx, path, offset, onLine) })
+		return stop
 	}
 	return f
 }
@@ -118,9 +122,32 @@ func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 func (f *logFollower) follow(name string, onLine func(string)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if path := logPath(f.stateDir, name); !slices.Contains(f.followedPaths, path) {
-		f.followedPaths = append(f.followedPaths, path)
-		f.startFollowing(path, f.startOffsets[filepath.Base(path)], onLine)
+	if path := logPath(f.stateDir, name); f.stopByPath[path] == nil {
+		f.stopByPath[path] = f.startFollowing(path, f.startOffsets[filepath.Base(path)], onLine)
+	}
+}
+
+// unfollowFunction delivers the remaining lines of a function's replicas, and stops following them.
+func (f *logFollower) unfollowFunction(name string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pattern := regexp.MustCompile(`^fn-` + regexp.QuoteMeta(name) + `-\d+\.log$`)
+	sizes := logSizes(filepath.Join(f.stateDir, "logs"))
+	for path, stop := range f.stopByPath {
+		if file := filepath.Base(path); pattern.MatchString(file) {
+			stop()
+			delete(f.stopByPath, path)
+			f.startOffsets[file] = sizes[file]
+		}
+	}
+}
+
+// rewind makes follow start at the beginning of the named logs, which have been replaced.
+func (f *logFollower) rewind(names []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		delete(f.startOffsets, name+".log")
 	}
 }
 
@@ -128,7 +155,7 @@ func (f *logFollower) follow(name string, onLine func(string)) {
 func (f *logFollower) paths() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.followedPaths)
+	return slices.Sorted(maps.Keys(f.stopByPath))
 }
 
 // close delivers the remaining lines and stops.

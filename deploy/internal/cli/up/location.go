@@ -3,12 +3,16 @@ package up
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // stackLocation identifies the stack (one supervisor and the SlimFaas processes that it runs) that a project
@@ -20,7 +24,7 @@ type stackLocation struct {
 }
 
 // locateStack chooses the stack for a project. All projects share one stack, except those whose manifest
-// configures the stack, and those that already have state in their own directory.
+// configures the stack, those that already have state in their own directory, and those with --isolated.
 //
 // m.Says tells what the manifest sets explicitly: any stack setting (Stack), the state directory (State), and
 // the number of queue nodes (Nodes).
@@ -46,14 +50,36 @@ func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 	switch {
 	case m.Says.State || isDir(ownStateDir):
 		location.stateDir = ownStateDir
+	case !m.Says.Stack && o.isolated:
+		settings.Cluster.EntrypointPort = isolatedEntryPort(location.stateDir)
 	case !m.Says.Stack:
 		location.stateDir, location.isShared = statedir.SharedStackDir(stateRoot), true
-		settings.Name = "slimfaas"
+		settings.Name = wire.LocalSharedNamespace
 	}
 	if !m.Says.Nodes {
 		settings.Cluster.Nodes, err = countQueueNodes(location.stateDir)
 	}
 	return location, err
+}
+
+// isolatedArg is --isolated in a session's record.
+const isolatedArg = "--isolated"
+
+// isolatedEntryPort returns the port that an isolated stack tries first. It is the same at every start, and leaves the
+// default ports to the shared stack. The step leaves room for the dashboard's port.
+func isolatedEntryPort(stateDir string) int {
+	const first, count, step = 30101, 44, 20
+	return first + step*int(crc32.ChecksumIEEE([]byte(stateDir))%count)
+}
+
+// checkIsolation refuses to start a project on a second stack.
+func (o *options) checkIsolation(sessions sessionRegistry, projectDir string) error {
+	for _, s := range sessions.listRecords() {
+		if s.ProjectDir == projectDir && slices.Contains(s.Args, isolatedArg) != o.isolated {
+			return program.UsageErrorf("this directory is already running. To add or remove --isolated, %s", restartAdvice)
+		}
+	}
+	return nil
 }
 
 func isDir(path string) bool {

@@ -34,6 +34,9 @@ type sessionRecord struct {
 	LogFile    string `json:"log,omitempty"` // where a detached session writes its output
 	// Args are its flags, in the form of backgroundArgs. A release that cannot reload does not record them.
 	Args []string `json:"args,omitempty"`
+	// Name is the manifest's name, and StateDir that of its stack. Earlier releases record neither.
+	Name     string `json:"name,omitempty"`
+	StateDir string `json:"stateDir,omitempty"`
 }
 
 // openRegistry returns the current user's registry. It does not create the directory.
@@ -115,6 +118,16 @@ type runningSession struct {
 func (s runningSession) hasExited() bool {
 	_, isLocked := findLockHolder(s.file)
 	return !isLocked
+}
+
+// listRecords returns the records of the running sessions, or none if they cannot be read.
+func (r sessionRegistry) listRecords() (records []sessionRecord) {
+	running, _ := r.listRunning()
+	for _, s := range running {
+		s.file.Close()
+		records = append(records, s.sessionRecord)
+	}
+	return records
 }
 
 // listRunning lists the sessions that are running, and removes the files of those that were killed.

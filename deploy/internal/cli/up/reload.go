@@ -70,7 +70,13 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	knownCollisions := s.describeCollisions()
 	s.app = app
+	if s.joinResult.ReloadsJobs {
+		s.joinResult.Jobs = result.Jobs
+	}
+	s.joinResult.ProjectURL = result.ProjectURL
+	s.logFollower.rewind(result.RemovedLogs)
 	s.joinResult.Names = result.Names
 	s.joinResult.Renamed = result.Renamed
 	s.joinResult.PortURLs = result.PortURLs
@@ -84,13 +90,17 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(result.Changes)) {
 		lines = append(lines, result.Changes[name]+" "+name)
+		if result.Changes[name] == "removed" { // another project may take the name
+			s.logFollower.unfollowFunction(name)
+		}
 	}
 	for _, f := range app.manifest.Functions {
 		if result.Changes[s.assignedName(f.Name)] != "" {
 			lines = append(lines, s.describeFunction(f)...)
 		}
 	}
-	return lines, nil
+	isKnown := func(line string) bool { return slices.Contains(knownCollisions, line) }
+	return append(lines, slices.DeleteFunc(s.describeCollisions(), isKnown)...), nil
 }
 
 // loadEditedApplication reads the application again. It fails unless a reload can apply all of the edit.
@@ -121,9 +131,15 @@ func (s *session) loadEditedApplication() (*application, error) {
 	if len(newErrors) > 0 {
 		return nil, manifest.InvalidError(newErrors)
 	}
-	if keys := app.manifest.ChangedKeys(s.app.manifest); len(keys) > 0 {
-		return nil, fmt.Errorf("a reload applies only to functions. To apply the change of %s, %s",
-			strings.Join(keys, ", "), restartAdvice)
+	keys := app.manifest.ChangedKeys(s.app.manifest)
+	reloadable := "functions while the stack is of an earlier release"
+	if s.joinResult.ReloadsJobs {
+		reloadable = "functions and jobs"
+		keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, "jobs.") })
+	}
+	if len(keys) > 0 {
+		return nil, fmt.Errorf("a reload applies only to %s. To apply the change of %s, %s",
+			reloadable, strings.Join(keys, ", "), restartAdvice)
 	}
 	return app, nil
 }

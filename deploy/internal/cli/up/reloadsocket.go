@@ -28,7 +28,7 @@ func (o *options) requestReload(ctx context.Context, dir string, command []strin
 	if err != nil {
 		return err
 	}
-	pid, err := o.findSession(sessions, statedir.CanonicalPath(dir))
+	pid, err := o.findSession(sessions, NewScope(statedir.CanonicalPath(dir), o.environ).enclosingProject())
 	if err != nil {
 		return err
 	}

@@ -123,6 +123,7 @@ func (s *session) join(ctx context.Context) error {
 		switch reply.Type {
 		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply
+			s.logFollower.rewind(reply.RemovedLogs)
 		case wire.LocalJoinEventReady:
 			s.joinResult.PortURLs, s.joinResult.Notes = reply.PortURLs, append(s.joinResult.Notes, reply.Notes...)
 			wg.Go(func() { s.followAndReload(ctx) })
@@ -152,6 +153,9 @@ func (s *session) printSummary() {
 	}
 	for _, hint := range s.watchHints() {
 		s.printer.printf("%s", hint)
+	}
+	for _, line := range s.describeCollisions() {
+		s.printer.printf("%s", line)
 	}
 	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
 	if s.supervisorIsOutdated() {

@@ -34,3 +34,5 @@ func acquireFileLock(context.Context, string) (release func(), err error) {
 func acquirePOSIXLock(*os.File) error { return errUnsupportedOS }
 
 func findLockHolder(*os.File) (pid int, isHeld bool) { return 0, false }
+
+func resumeProcess(int) {}

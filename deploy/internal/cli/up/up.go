@@ -24,7 +24,8 @@ Without a command, slimfaas.local.yaml defines what runs. Without that file, the
 All directories share one SlimFaas, so their applications can call each other. Ctrl-C stops only this directory's
 applications. Pending async calls are kept for the next start. Nothing is written to the directory without --save.
 
-To run a separate cluster with its own ports and state, use "slimfaas local up" instead.`
+A name that a directory declares means its own function or job. Streams, events and data are shared, unless
+--isolated gives the directory a SlimFaas of its own.`
 
 // options holds the command-line flags of `up`.
 type options struct {
@@ -35,6 +36,7 @@ type options struct {
 	saveManifest        bool
 	watch               bool
 	reload              bool
+	isolated            bool
 	detach              bool
 	isBackgroundProcess bool // this is the process that --detach started
 	environ             []string
@@ -64,7 +66,8 @@ func New(environ []string) *cobra.Command {
 	flags.Uint16Var(&o.port, "port", 0, "HTTP port that leads to the application (default: chosen once, then kept)")
 	flags.BoolVar(&o.saveManifest, "save", false, "save the detected configuration to slimfaas.local.yaml")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
-	flags.BoolVar(&o.reload, "reload", false, "add, remove and restart running functions to match the edited manifest")
+	flags.BoolVar(&o.reload, "reload", false, "apply the edited manifest to the running functions and jobs")
+	flags.BoolVar(&o.isolated, "isolated", false, "run on a stack of its own, with free ports and separate data")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
 	flags.BoolVar(&o.isBackgroundProcess, backgroundFlag, false, "internal: write to the log of --detach")
 	flags.Lookup(backgroundFlag).Hidden = true
@@ -103,6 +106,9 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	if err := o.checkIsolation(sessions, statedir.CanonicalPath(app.manifest.Dir)); err != nil {
+		return err
+	}
 	if o.detach {
 		projectDir := statedir.CanonicalPath(app.manifest.Dir)
 		err := o.startDetached(c, args, sessions, projectDir)
@@ -128,7 +134,10 @@ func (o *options) run(c *cobra.Command, args []string) error {
 
 // registerAndRun runs a session so that `down` and `up --reload` find it. dir is the working directory.
 func (o *options) registerAndRun(c *cobra.Command, s *session, sessions sessionRegistry, dir string) error {
-	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir), Args: o.backgroundArgs(nil)}
+	record := sessionRecord{
+		ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir), Args: o.backgroundArgs(nil),
+		Name: s.app.manifest.Name, StateDir: s.location.stateDir,
+	}
 	if o.isBackgroundProcess {
 		record.LogFile = sessions.logPath(s.projectDir)
 		// Stdout is the log file here. truncatingLog empties it when it reaches its size limit.

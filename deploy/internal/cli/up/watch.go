@@ -52,6 +52,9 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
+		if p.SkipsWatch {
+			continue
+		}
 		// joinResult is the reply with which the supervisor, the process that runs all projects, accepted
 		// this one. It maps the names in the manifest to the assigned ones.
 		name := s.joinResult.Processes[p.Name]

@@ -36,6 +36,14 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	return nil
 }
 
+// Replace gives an existing job a new definition. Runs that have started finish with the old one.
+func (r *Runner) Replace(j manifest.Job) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.jobs[j.Name] = j
+	r.runStates.PublishJob(r.describeJob(j))
+}
+
 // describeJob returns a job in the form that is published to the scalers, the programs that decide when runs
 // start.
 func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {

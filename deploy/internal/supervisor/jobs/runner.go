@@ -300,8 +300,9 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 			env[name] = value
 		}
 	}
-	env["SLIMFAAS_URL"] = r.opts.URL
-	manifestEnv, warnings := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + r.opts.URL}))
+	edgeURL := cmp.Or(j.ProjectURL, r.opts.URL)
+	env["SLIMFAAS_URL"] = edgeURL
+	manifestEnv, warnings := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + edgeURL}))
 	r.opts.ProcessManager.ReportNewWarnings(notice.JobOwner(j.Name), warnings)
 	maps.Copy(env, manifestEnv)
 	for _, variable := range rn.requestedConfig.Environments {

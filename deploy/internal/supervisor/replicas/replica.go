@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -273,13 +274,14 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	if fn.Inherits != nil {
 		inheritedEnv = fn.Inherits
 	}
+	edgeURL := cmp.Or(fn.ProjectURL, f.opts.URL)
 	manifestEnv, warnings := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
-		"PORT=" + portText, "SLIMFAAS_URL=" + f.opts.URL,
+		"PORT=" + portText, "SLIMFAAS_URL=" + edgeURL,
 	}))
 	f.opts.ProcessManager.ReportNewWarnings(notice.FunctionOwner(fn.Name), warnings)
 	env := mergeEnv(inheritedEnv,
 		map[string]string{
-			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), portText), "SLIMFAAS_URL": f.opts.URL,
+			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), portText), "SLIMFAAS_URL": edgeURL,
 		},
 		expandPlaceholders(manifestEnv, port, r.index),
 		map[string]string{

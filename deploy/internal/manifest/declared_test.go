@@ -1,0 +1,31 @@
+package manifest
+
+import "testing"
+
+func TestDeclaredPartsOfInvalidManifest(t *testing.T) {
+	p := DeclaredParts([]byte("name: shop\nJobs: {seed: {command: '${UNSET}'}}\nfunctions: {api: {}}\nprocesses: 3"))
+	if len(p.Jobs) != 1 || len(p.Functions) != 1 || len(p.Processes) != 0 {
+		t.Errorf("got %+v", p)
+	}
+}
+
+func TestRenameFollowsTheFunctionsOfAJob(t *testing.T) {
+	m, err := ReadText("m.yaml", []byte(`
+functions: {api: {command: x}}
+jobs:
+  seed:
+    command: x
+    annotations:
+      SlimFaas/JobCallbackFunction: api
+      SlimFaas/Schedules: '[{"Schedule": "0 3 * * *", "DependsOn": ["api"]}, {"Schedule": "0 4 * * *"}]'
+`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := m.Parts()
+	p.Rename(map[string]string{"api": "api-2"}, nil, nil)
+	c := p.Jobs[0].Configuration
+	if c.JobCallbackFunction != "api-2" || c.Schedules[0].DependsOn[0] != "api-2" || c.Schedules[1].DependsOn != nil {
+		t.Errorf("got %+v", c)
+	}
+}

@@ -1,0 +1,62 @@
+package statedir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+// Files in a stack's state directory that the supervisor writes and commands read.
+const (
+	NamesFile    = "names.json"    // a list of NameEntry
+	ProjectsFile = "projects.json" // a wire.LocalProjects
+)
+
+// The kinds of things that have a name in a stack.
+const (
+	FunctionKind = "function"
+	JobKind      = "job"
+	ProcessKind  = "process"
+)
+
+// NameEntry records which project owns a name. Queued asynchronous requests are stored under the function's
+// name, so a project must get the same names at its next start, even if other projects have run in between.
+type NameEntry struct {
+	Kind         string `json:"kind"`
+	Name         string `json:"name"` // the name that is unique within the stack
+	ProjectDir   string `json:"folder"`
+	DeclaredName string `json:"as"` // the name in the project's manifest
+	// IsRetired is set if the project no longer declared the name when it last ran. It still owns it.
+	IsRetired bool `json:"retired,omitempty"`
+}
+
+// ReadNames reads a NamesFile, which need not exist.
+func ReadNames(path string) (entries []NameEntry, err error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &entries)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the function name registry: %w; remove %s to reset it", err, path)
+	}
+	return entries, nil
+}
+
+// AmbiguousNames returns the sorted names that one project owns and another one declares.
+func AmbiguousNames(entries []NameEntry) (names []string) {
+	for _, declared := range entries {
+		if !declared.IsRetired && slices.ContainsFunc(entries, func(owned NameEntry) bool {
+			return owned.Name == declared.DeclaredName && owned.ProjectDir != declared.ProjectDir
+		}) {
+			names = append(names, declared.DeclaredName)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

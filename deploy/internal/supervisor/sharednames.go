@@ -1,0 +1,75 @@
+package supervisor
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// isShared reports whether this is the stack on which commands translate names.
+func (s *stack) isShared() bool {
+	root, err := statedir.Root(s.opts.Environ)
+	return err == nil && s.opts.StateDir == statedir.SharedStackDir(root)
+}
+
+// ambiguousNames returns the names whose meaning in a command depends on its directory.
+func (s *stack) ambiguousNames() []string {
+	if !s.isShared() {
+		return nil
+	}
+	return statedir.AmbiguousNames(s.clients.registeredNames())
+}
+
+// qualifyCommands makes the commands in a message work in every directory.
+func (s *stack) qualifyCommands(message string) string {
+	return wire.QualifyCommands(message, s.ambiguousNames())
+}
+
+// removeInheritedLogs deletes what earlier owners have logged under a session's new names, and lists those logs.
+func (s *stack) removeInheritedLogs(session *clientSession) (removed []string) {
+	newNames := session.newNames
+	session.newNames = nil
+	if !s.isShared() || len(newNames) == 0 {
+		return nil
+	}
+	files, _ := os.ReadDir(s.plan.stateDir.path("logs")) // what cannot be listed cannot be shown either
+	for _, entry := range newNames {
+		replicaPattern := regexp.MustCompile(`^fn-` + regexp.QuoteMeta(entry.Name) + `-\d+$`)
+		for _, file := range files {
+			log := strings.TrimSuffix(file.Name(), ".log")
+			if (entry.Kind == functionKind && replicaPattern.MatchString(log)) ||
+				(entry.Kind == processKind && log == prefixedProcessName(entry.Name)) {
+				s.processManager.RemoveLog(log)
+				removed = append(removed, log)
+			}
+		}
+	}
+	return removed
+}
+
+func (c *clientSet) registeredNames() []nameEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.names.entries)
+}
+
+// retireUnusedNames marks the names that a running project owns but does not use.
+func (c *clientSet) retireUnusedNames(dir string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hasChanged := false
+	for i, entry := range c.names.entries {
+		if entry.ProjectDir == dir && !entry.IsRetired && c.sessionByName[entry] == nil {
+			c.names.entries[i].IsRetired = true
+			hasChanged = true
+		}
+	}
+	if !hasChanged {
+		return nil
+	}
+	return c.names.write()
+}
