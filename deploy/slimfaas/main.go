@@ -72,6 +72,7 @@ func newRootCommand(environ []string, ports []int) *cobra.Command {
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
 		connector.extendLogsCommand(logs)
 	}
+	connector.addProjectNames(c)
 	c.AddCommand(files.New(environ))
 	cli.OrganizeHelp(c)
 	return c
