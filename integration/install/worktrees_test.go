@@ -1,0 +1,204 @@
+package install
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// checkoutManifest describes an application whose parts print the file `who`, and record their SLIMFAAS_URL.
+const checkoutManifest = `functions:
+  api: {command: 'cat who; echo $SLIMFAAS_URL >api.url; exec slimfaas files .'}
+  billing: {command: 'cat who; exec slimfaas files .', environment: {VERSION: v0}}
+processes:
+  worker: {command: 'cat who; echo $SLIMFAAS_URL >worker.url; exec sleep 1000'}
+jobs:
+  reset-db: {command: 'cat who; echo $SLIMFAAS_URL >job.url; echo v0 | tee -a runs'}
+`
+
+// checkout is a project directory that runs with `up -d`.
+type checkout struct {
+	*Up
+	who string
+}
+
+func newCheckout(t *testing.T, m Machine, dir string) *checkout {
+	t.Helper()
+	c := &checkout{Up: &Up{t: t, machine: m, dir: dir}, who: "I-am-" + filepath.Base(dir)}
+	writeFile(t, dir, "who", c.who+"\n")
+	writeFile(t, dir, c.who, "only here")
+	t.Cleanup(func() { c.in("/").runCLI("down", dir) })
+	return c
+}
+
+func writeCheckout(t *testing.T, m Machine, name, manifest string) *checkout {
+	t.Helper()
+	return newCheckout(t, m, writeApp(t, name, map[string]string{"slimfaas.local.yaml": manifest, "src/x": ""}))
+}
+
+// in returns a handle that runs commands in another directory, which may be relative to the checkout.
+func (c *checkout) in(dir string) *Up {
+	if !filepath.IsAbs(dir) {
+		dir = filepath.Join(c.dir, dir)
+	}
+	return &Up{t: c.t, machine: c.machine, dir: dir}
+}
+
+// start runs `up -d`, and waits for the application.
+func (c *checkout) start(flags ...string) string {
+	c.t.Helper()
+	c.forget("api.url")
+	c.forget("worker.url")
+	output := c.runCLI(append([]string{"up", "-d"}, flags...)...)
+	c.URL = c.awaitFile("api.url")
+	if url := c.awaitFile("worker.url"); url != c.URL {
+		c.t.Fatalf("the function has SLIMFAAS_URL %s, and the worker %s", c.URL, url)
+	}
+	return output
+}
+
+func (c *checkout) forget(file string) { _ = os.Remove(filepath.Join(c.dir, file)) }
+
+func (c *checkout) read(file string) string {
+	text, _ := os.ReadFile(filepath.Join(c.dir, file))
+	return strings.TrimSpace(string(text))
+}
+
+func (c *checkout) awaitFile(file string) (text string) {
+	c.t.Helper()
+	if !waitUntil(waitTimeout, func() bool { text = c.read(file); return text != "" }) {
+		c.t.Fatalf("%s has not written %s", c.who, file)
+	}
+	return text
+}
+
+// wantOwn fails unless text has output of this checkout, and of no other.
+func (c *checkout) wantOwn(text string) {
+	c.t.Helper()
+	if own := strings.Count(text, c.who); own == 0 || own != strings.Count(text, "I-am-") {
+		c.t.Fatalf("want only output of %s, got:\n%s", c.who, text)
+	}
+}
+
+func (c *checkout) wantOwnLogs(args ...string) {
+	c.t.Helper()
+	var text string
+	waitUntil(waitTimeout, func() bool {
+		text, _ = c.tryCLI(append([]string{"logs"}, args...)...)
+		return strings.Contains(text, "I-am-")
+	})
+	c.wantOwn(text)
+}
+
+// submit sends a request through the checkout's SLIMFAAS_URL, and returns the ID under which it was accepted.
+func (c *checkout) submit(method, path, body string) string {
+	c.t.Helper()
+	r, err := http.NewRequestWithContext(c.t.Context(), method, c.URL+path, strings.NewReader(body))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	r.Close = true // the stack may have been restarted
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := Client.Do(r)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusAccepted {
+		c.t.Fatalf("%s %s: %s", method, r.URL, resp.Status)
+	}
+	return resp.Header.Get("SlimFaas-Element-Id")
+}
+
+// worktree is a checkout with the state that the test expects of it.
+type worktree struct {
+	*checkout
+	isUp          bool
+	version, runs int
+	upLog         string
+}
+
+func (w *worktree) up() {
+	_, w.upLog, _ = strings.Cut(strings.TrimSpace(w.start()), "Output: ")
+	w.isUp = true
+}
+
+func (w *worktree) apply(t *testing.T, operation string) {
+	if !w.isUp {
+		if output, code := w.tryCLI("call", "api", "/who"); code == 0 {
+			t.Fatalf("a call in the stopped %s got: %s", w.who, output)
+		}
+		w.up()
+	}
+	switch operation {
+	case "down":
+		w.in("src").runCLI("down")
+		w.isUp = false
+	case "reload":
+		w.version++
+		writeFile(t, w.dir, "slimfaas.local.yaml", strings.ReplaceAll(checkoutManifest, "v0", fmt.Sprint("v", w.version)))
+		wantSubstrings(t, w.in("src").runCLI("up", "--reload"), "updated job/reset-db")
+	case "call":
+		w.Get("/function/billing/who", w.who)
+		w.wantOwn(w.in("src").runCLI("call", "api", "/who"))
+		id := w.submit(http.MethodGet, "/async-function/billing/"+w.who, "")
+		wantSubstrings(t, w.runCLI("calls", id, "--wait"), "200")
+	case "run":
+		w.submit(http.MethodPost, "/job/reset-db", `{"DependsOn": ["billing"]}`)
+		w.runs += 2
+		waitUntil(waitTimeout, func() bool { return strings.Count(w.read("runs"), "v") >= w.runs-1 })
+		wantSubstrings(t, w.in("src").runCLI("run", "reset-db", "--wait"), w.who, fmt.Sprint("v", w.version))
+		wantSubstrings(t, w.read("job.url"), w.URL)
+		w.wantOwnLogs("reset-db")
+	case "logs":
+		w.wantOwnLogs("worker")
+		w.wantOwnLogs("billing")
+		w.wantOwnLogs("--functions", "api,worker")
+	}
+}
+
+// SLIMFAAS_SEED selects another order of the operations.
+func TestWorktreesStayApart(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("there is no program git")
+	}
+	harness.LimitedParallel(t)
+	m := Machine{Command: localCommands(t)}
+	dir := writeApp(t, "main", map[string]string{"slimfaas.local.yaml": checkoutManifest, "src/x": ""})
+	git := m.Command(t.Context(), dir, "sh", "-c", "git init -q && git add . && git -c user.name=t "+
+		"-c user.email=t@example.com -c commit.gpgsign=false commit -qm start && git worktree add -q trees/branch")
+	if output, err := git.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	trees := []*worktree{{checkout: newCheckout(t, m, dir)}, {checkout: newCheckout(t, m, dir+"/trees/branch")}}
+	for _, w := range trees {
+		w.up()
+	}
+	operations := []string{"down", "reload", "call", "run", "logs"}
+	count := len(trees) * len(operations)
+	if isFullRun() {
+		count = 50
+	}
+	seed, _ := strconv.ParseUint(os.Getenv("SLIMFAAS_SEED"), 10, 64)
+	for _, n := range rand.New(rand.NewPCG(seed, 1)).Perm(count) {
+		w := trees[n%len(trees)]
+		t.Log(w.who, operations[n%len(operations)])
+		w.apply(t, operations[n%len(operations)])
+	}
+	for _, w := range trees {
+		w.runCLI("down")
+		if got := strings.Count(w.read("runs"), "v"); got != w.runs {
+			t.Errorf("%s has had %d runs, want %d", w.who, got, w.runs)
+		}
+		text, _ := os.ReadFile(w.upLog)
+		w.wantOwn(string(text))
+	}
+}

@@ -1,0 +1,77 @@
+package upgrade
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+func TestProjectsKeepNamesURLsAndCalls(t *testing.T) {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
+		t.Skip("SLIMFAAS_BASE_BIN is not set")
+	}
+	root := t.TempDir()
+	run := func(binDir, project string, args ...string) string {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), testkit.Deadline)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, filepath.Join(binDir, "slimfaas"), args...)
+		cmd.Dir = filepath.Join(root, project)
+		cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+root, "PATH="+binDir+":"+os.Getenv("PATH"))
+		output, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v in %s: %v\n%s", cmd.Args, project, err, output)
+		}
+		return string(output)
+	}
+	const manifest = "functions: {api: {command: slimfaas files .}}\njobs: {seed: {command: ls}}\n"
+	urlPattern := regexp.MustCompile(`http://[\w-]+\.localhost:\d+|also at \S+`)
+	projects := []struct {
+		dir, function, callID string
+		urls                  []string
+	}{{dir: "first", function: "api"}, {dir: "second", function: "api-2"}}
+	for i := range projects {
+		p := &projects[i]
+		if err := os.Mkdir(filepath.Join(root, p.dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range []string{"slimfaas.local.yaml", p.dir + ".txt"} {
+			if err := os.WriteFile(filepath.Join(root, p.dir, file), []byte(manifest), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		t.Cleanup(func() { run(cluster.Bin(), p.dir, "down") })
+		p.urls = urlPattern.FindAllString(run(baseBinDir, p.dir, "up", "-d"), -1)
+		run(baseBinDir, p.dir, "pause", p.function)
+		p.callID, _, _ = strings.Cut(run(baseBinDir, p.dir, "call", p.function, "/"+p.dir+".txt", "--async"), "\n")
+	}
+	want := func(project, text string, args ...string) {
+		t.Helper()
+		if output := run(cluster.Bin(), project, args...); !strings.Contains(output, text) {
+			t.Errorf("%v in %s: %q is missing from:\n%s", args, project, text, output)
+		}
+	}
+	for _, p := range projects { // our commands, on the stack of the base commit
+		want(p.dir, p.dir+".txt", "run", "seed", "--wait")
+		want("", "stopped", "down", p.dir)
+	}
+	for _, p := range slices.Backward(projects) {
+		urls := urlPattern.FindAllString(run(cluster.Bin(), p.dir, "up", "-d"), -1)
+		if len(urls) == 0 || !slices.Equal(urls, p.urls) {
+			t.Errorf("%s has the URLs %q, and had %q", p.dir, urls, p.urls)
+		}
+		want(p.dir, p.function, "resume", "api")
+		want(p.dir, "200", "calls", p.callID, "--wait")
+		want(p.dir, p.dir+".txt", "run", "seed", "--wait")
+		run(baseBinDir, p.dir, "call", p.function, "/"+p.dir+".txt")
+	}
+}
