@@ -21,7 +21,7 @@ import (
 type localTarget struct {
 	local.Stack
 	url   string    // never a project's port, on which the edge would translate the names again
-	scope *up.Scope // nil unless it is the shared stack
+	scope *up.Scope // nil if names are taken as they are
 }
 
 // findTarget returns the local stack that a command with these names addresses, or nil if it addresses none.
@@ -40,6 +40,9 @@ func (connector *edgeConnector) findTarget(ctx context.Context, names []string) 
 	} else if len(stacks) > 1 {
 		return nil // connect asks the user to choose
 	}
+	if address == "" && len(stacks) == 0 {
+		return connector.findOnDefaultPorts(ctx, scope)
+	}
 	for _, stack := range stacks {
 		target := &localTarget{Stack: stack, url: stack.Status.URL}
 		if stack.Dir == scope.StackDir {
@@ -48,8 +51,7 @@ func (connector *edgeConnector) findTarget(ctx context.Context, names []string) 
 		if address == "" {
 			return target
 		}
-		edgePorts := readStateFile[map[string]map[string]int](stack, "ports.json")["edge-0"]
-		if port == loopbackPort(stack.Status.URL) || port == edgePorts["internal"] {
+		if isEdgePort(stack, port) {
 			target.url = address
 			return target
 		}
@@ -60,6 +62,25 @@ func (connector *edgeConnector) findTarget(ctx context.Context, names []string) 
 		}
 	}
 	return nil
+}
+
+// findOnDefaultPorts returns the project's stack that connect would reach as a last resort, if there is one.
+func (connector *edgeConnector) findOnDefaultPorts(ctx context.Context, shared *up.Scope) *localTarget {
+	for _, scope := range shared.InDedicatedStacks() {
+		stack, isRunning := local.OpenStack(ctx, scope.StackDir)
+		for _, port := range connector.fallbackPorts {
+			if isRunning && isEdgePort(stack, port) {
+				return &localTarget{Stack: stack, url: "http://127.0.0.1:" + strconv.Itoa(port), scope: scope}
+			}
+		}
+	}
+	return nil
+}
+
+// isEdgePort reports whether port is the public or the internal port of a stack's first edge.
+func isEdgePort(stack local.Stack, port int) bool {
+	edgePorts := readStateFile[map[string]map[string]int](stack, "ports.json")["edge-0"]
+	return port == loopbackPort(stack.Status.URL) || port == edgePorts["internal"]
 }
 
 // loopbackPort returns the port of a value of SLIMFAAS_URL, or 0 if no local stack can have that address.

@@ -43,6 +43,7 @@ func TestDeclaredNamesAndRemedies(t *testing.T) {
 	first.start()
 	wantCLI(t, second.Up, "run reset-db", 1, "is not running", "reset-db.slimfaas")
 	wantSubstrings(t, second.start(), "job reset-db runs as reset-db-2", "stay shared", "--isolated")
+	second.awaitJob()
 	wantCLI(t, second.Up, "call api /who", 0, "using api-2", second.who)
 	wantCLI(t, second.Up, "run extra --wait", 0, first.who)
 	wantCLI(t, second.Up, "explain job reset-db", 0, "using reset-db-2")
@@ -82,10 +83,11 @@ func TestDeclaredNamesAndRemedies(t *testing.T) {
 
 	wantCLI(t, second.Up, "up -d --isolated", 2, "already running")
 	wantCLI(t, second.Up, "down api", 0, "stopped")
-	wantCLI(t, second.Up, "run reset-db", 1, "reset-db-2")
+	wantCLI(t, second.Up, "call api /who", 1, "using api-2")
 	if output := second.start("--isolated"); strings.Contains(output, "runs as") || second.URL == first.URL {
 		t.Errorf("the isolated project is at %s:\n%s", second.URL, output)
 	}
+	second.awaitJob()
 	wantCLI(t, second.Up, "run reset-db --wait", 0, second.who)
 	first.wantOwn(wantCLI(t, second.Up, remedy[1], 0))
 	elsewhere := &Up{t: t, dir: first.dir, machine: m.withEnv("SLIMFAAS_URL=" + second.URL)}

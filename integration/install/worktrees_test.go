@@ -80,6 +80,14 @@ func (c *checkout) awaitFile(file string) (text string) {
 	return text
 }
 
+// awaitJob waits for the checkout's job, for which `up` waits only briefly.
+func (c *checkout) awaitJob() {
+	waitUntil(waitTimeout, func() bool {
+		_, code := c.tryCLI("jobs", "reset-db")
+		return code == 0
+	})
+}
+
 // wantOwn fails unless text has output of this checkout, and of no other.
 func (c *checkout) wantOwn(text string) {
 	c.t.Helper()
@@ -131,11 +139,13 @@ func (w *worktree) up() {
 	w.isUp = true
 }
 
-func (w *worktree) apply(t *testing.T, operation string) {
-	if !w.isUp {
+func (w *worktree) apply(t *testing.T, operation string, stackIsUp bool) {
+	if !w.isUp && stackIsUp { // without a stack, the command would try the default ports
 		if output, code := w.tryCLI("call", "api", "/who"); code == 0 {
 			t.Fatalf("a call in the stopped %s got: %s", w.who, output)
 		}
+	}
+	if !w.isUp {
 		w.up()
 	}
 	switch operation {
@@ -152,6 +162,7 @@ func (w *worktree) apply(t *testing.T, operation string) {
 		id := w.submit(http.MethodGet, "/async-function/billing/"+w.who, "")
 		wantSubstrings(t, w.runCLI("calls", id, "--wait"), "200")
 	case "run":
+		w.awaitJob()
 		w.submit(http.MethodPost, "/job/reset-db", `{"DependsOn": ["billing"]}`)
 		w.runs += 2
 		waitUntil(waitTimeout, func() bool { return strings.Count(w.read("runs"), "v") >= w.runs-1 })
@@ -191,7 +202,7 @@ func TestWorktreesStayApart(t *testing.T) {
 	for _, n := range rand.New(rand.NewPCG(seed, 1)).Perm(count) {
 		w := trees[n%len(trees)]
 		t.Log(w.who, operations[n%len(operations)])
-		w.apply(t, operations[n%len(operations)])
+		w.apply(t, operations[n%len(operations)], trees[0].isUp || trees[1].isUp)
 	}
 	for _, w := range trees {
 		w.runCLI("down")

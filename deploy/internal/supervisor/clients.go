@@ -269,7 +269,9 @@ func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []s
 
 // startProject starts a project's functions, jobs and processes, either all of them or none. It returns the
 // restarters that keep the manifest's long-running processes alive.
-func (s *stack) startProject(projectParts manifest.Parts, projectURL func() string) (processes []*restarter, err error) {
+func (s *stack) startProject(
+	projectParts manifest.Parts, projectURL func() string,
+) (processes []*restarter, err error) {
 	for i, f := range projectParts.Functions {
 		// Make the function reachable at NAME.localhost.
 		projectParts.Functions[i] = f.WithHost()

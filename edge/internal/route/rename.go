@@ -22,7 +22,7 @@ func (r Route) Renamed(functions, jobs map[string]string) Route {
 		r.Name = name
 		r.isRenamed = true
 	}
-	if patternByFamily[r.Family].servedByQueue {
+	if r.Family.IsOperatorOnly() {
 		if query, err := url.ParseQuery(r.Query); err == nil && functions[query.Get("function")] != "" {
 			query.Set("function", functions[query.Get("function")])
 			r.Query = query.Encode()

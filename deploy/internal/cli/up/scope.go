@@ -17,9 +17,9 @@ import (
 // qualifier ends a name that is never translated.
 const qualifier = "." + wire.LocalSharedNamespace
 
-// Scope tells what the names of the shared stack mean in one directory.
+// Scope tells what the names of a stack mean in one directory.
 type Scope struct {
-	StackDir string // the state directory of the shared stack
+	StackDir string // the state directory of the stack
 
 	dir        string
 	stateRoot  string
@@ -29,7 +29,7 @@ type Scope struct {
 	entriesErr error
 }
 
-// NewScope returns the scope of a canonical directory.
+// NewScope returns the scope of a canonical directory in the shared stack.
 func NewScope(dir string, environ []string) *Scope {
 	s := &Scope{dir: dir, environ: environ}
 	sessions, err := openRegistry(environ)
@@ -68,6 +68,23 @@ func ancestors(dir string) []string {
 		dirs = append(dirs, dir)
 	}
 	return dirs
+}
+
+// InDedicatedStacks returns the directory's scope in each running stack that has a single project. No name is
+// translated there, but Resolve keeps a declared name from reaching that project.
+func (s *Scope) InDedicatedStacks() (scopes []*Scope) {
+	for _, r := range s.sessions {
+		if r.StateDir == "" || r.StateDir == s.StackDir {
+			continue
+		}
+		scope := *s
+		scope.StackDir = r.StateDir
+		scope.entries, scope.entriesErr = statedir.ReadNames(filepath.Join(r.StateDir, statedir.NamesFile))
+		if !slices.ContainsFunc(scope.entries, func(e statedir.NameEntry) bool { return e.ProjectDir != r.ProjectDir }) {
+			scopes = append(scopes, &scope)
+		}
+	}
+	return scopes
 }
 
 // AmbiguousNames returns the names that a suggested command must qualify.
