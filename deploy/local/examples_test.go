@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,6 +27,9 @@ func TestExamplesAreValid(t *testing.T) {
 	if err != nil || len(files) < 20 {
 		t.Fatalf("%d examples, %v", len(files), err)
 	}
+	// The preview has its workloads in a subdirectory.
+	files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(filepath.Dir(file)) == "preview" })
+	files = append(files, "../../docs/examples/preview/app/web.yaml", "../../docs/examples/preview/app/db.yaml")
 	for _, file := range files {
 		functionCount := 0
 		for _, annotations := range functionAnnotations(t, file) {

@@ -52,6 +52,27 @@ func TestComposeExamplesAreValid(t *testing.T) {
 	}
 }
 
+func TestComposeExamplesNeedOnlyTheQuickStartsNetwork(t *testing.T) {
+	examples := listComposeExamples(t)
+	var quickStart string
+	for location, text := range examples {
+		if strings.Contains(location, "getting-started/compose.md") {
+			quickStart += text
+		}
+	}
+	externalNetwork := regexp.MustCompile(`([\w-]+):\s*\{?external: true`)
+	for location, text := range examples {
+		if !strings.HasPrefix(location, "docs/examples/") {
+			continue
+		}
+		for _, match := range externalNetwork.FindAllStringSubmatch(text, -1) {
+			if !strings.Contains(quickStart, "default: {name: "+match[1]+"}") {
+				t.Errorf("%s needs the network %s, which the quick start does not create", location, match[1])
+			}
+		}
+	}
+}
+
 // writeComposeProject returns a directory with an example. An example may only add settings to the service slimfaas of
 // the quick start, so that service is defined underneath.
 func writeComposeProject(t *testing.T, text string) (dir string) {

@@ -1,6 +1,8 @@
-# n8n and its PostgreSQL in containers. Start SlimFaas first (docs/guides/docker.md).
+# n8n and its PostgreSQL in containers.
+# It joins the network of the quick start, so start that first (docs/getting-started/compose.md).
 #   docker compose up -d, then open http://n8n.localhost:30021
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
+# Anyone who reaches port 30021 can use this application, so publish that port as 127.0.0.1:30021:5000.
+# Keep EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use it too.
 services:
   postgres:
     image: postgres:16
@@ -11,7 +13,6 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/DefaultVisibility: Private
       SlimFaas/IdleTimeout: "60"
-    networks: [slimfaas]
 
   n8n:
     image: n8nio/n8n:1.123.0
@@ -33,7 +34,7 @@ services:
       SlimFaas/Host: n8n.localhost
       SlimFaas/WaitingPage: "true"
       SlimFaas/NoWakePaths: /rest/push=503,/healthz=503
-    networks: [slimfaas]
+    networks: [default, slimfaas]
 
 volumes: {db: {}, settings: {}}
 networks:

@@ -1,6 +1,8 @@
-# WordPress and its database in containers. Start SlimFaas first (docs/guides/docker.md).
+# WordPress and its database in containers.
+# It joins the network of the quick start, so start that first (docs/getting-started/compose.md).
 #   docker compose up -d, then open http://wp.localhost:30021
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
+# Anyone who reaches port 30021 can use this application, so publish that port as 127.0.0.1:30021:5000.
+# Keep EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use it too.
 services:
   mariadb:
     image: mariadb:11
@@ -11,7 +13,6 @@ services:
       SlimFaas/Function: "true"
       SlimFaas/DefaultVisibility: Private
       SlimFaas/IdleTimeout: "60"
-    networks: [slimfaas]
 
   wordpress:
     image: wordpress:6-apache
@@ -22,7 +23,7 @@ services:
       SlimFaas/Host: wp.localhost
       SlimFaas/DependsOn: mariadb
       SlimFaas/IdleTimeout: "60"
-    networks: [slimfaas]
+    networks: [default, slimfaas]
 
 volumes: {db: {}, site: {}}
 networks:

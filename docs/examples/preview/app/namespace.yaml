@@ -1,0 +1,3 @@
+apiVersion: v1
+kind: Namespace
+metadata: {name: preview} # kustomization.yaml sets the name
