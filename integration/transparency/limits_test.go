@@ -196,7 +196,7 @@ var notLimits = map[string]string{
 		upstream.maxDigits upstream.freeOverheadPerChunk serve.minRequestBytes serve.recordHeaderBytes
 		serve.lastPackets proxy.minimalSize deadpeer.tcpRTOMaxMS upstream.codeRefusedStream`,
 	"It paces or sizes work in the background, and no exchange waits for it to run out.": `
-		eventloop.onePacketBytes wake.reportedReadyPollInterval
+		eventloop.onePacketBytes eventloop.minIdleWait wake.reportedReadyPollInterval
 		serve.exhaustionLogInterval wake.minWakeBackoff wake.explicitWakeTimeout wake.retryMargin wake.probeInterval
 		wake.maxConcurrentProbes wake.probeTimeout wake.shortConnectTimeout quota.warnInterval
 		ports.maxReportedFailures ports.maxReportedDrops ports.maxReasonBytes ports.dropRetention
