@@ -4582,14 +4582,15 @@ type Call struct {
 	Size    uint64 `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`
 	Replica string `protobuf:"bytes,13,opt,name=replica,proto3" json:"replica,omitempty"`
 	// beginning holds the first bytes of the StoredRequest. It is set only in lists, while the request is kept.
+	// For the holder of a blocked ordering key, it has the method and path.
 	Beginning []byte `protobuf:"bytes,14,opt,name=beginning,proto3" json:"beginning,omitempty"`
 	// The next two fields are set if the call delivers a stream message.
 	Stream          string `protobuf:"bytes,15,opt,name=stream,proto3" json:"stream,omitempty"`
 	StreamMessageId string `protobuf:"bytes,16,opt,name=stream_message_id,json=streamMessageId,proto3" json:"stream_message_id,omitempty"`
 	// attributes is an encoded CallAttributes, or empty.
 	Attributes []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
-	// last_response is the beginning of a dead letter's last response, as text for operators. It is set only in lists
-	// and for GetCallRequest.with_request.
+	// last_response is the beginning of the last failed response of a dead letter or a retried call, as text for
+	// operators. It is set only in lists and for GetCallRequest.with_request.
 	LastResponse string `protobuf:"bytes,30,opt,name=last_response,json=lastResponse,proto3" json:"last_response,omitempty"`
 	// blocked_by is the ID of the call that holds the ordering key for which this call waits. It is for operators only.
 	BlockedBy     []byte `protobuf:"bytes,31,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
