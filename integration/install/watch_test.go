@@ -1,6 +1,7 @@
 package install
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"os/exec"
@@ -41,11 +42,11 @@ func TestWatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(3*time.Second, func() bool {
+	_ = testkit.Poll(t.Context(), 3*time.Second, pollInterval, func() error {
 		if status, body, err := get(t.Context(), up.URL+"/"); status != http.StatusOK || body != initialBody || err != nil {
 			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", initialBody, body, status, err, up.Output())
 		}
-		return false // keep checking until the timeout
+		return errors.New("unchanged") // keep checking until the timeout
 	})
 	newSource := strings.Replace(fileWritingApp, "version 1", "version 2", 1)
 	if err := os.WriteFile(filepath.Join(dir, "server.js"), []byte(newSource), 0o600); err != nil {
