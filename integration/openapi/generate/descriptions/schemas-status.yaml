@@ -572,6 +572,7 @@ schemas:
     fields:
       Edge: The name of this edge.
       Version: The version of this edge.
+      AmbiguousNames: On a laptop, the names that mean another function or job in the directory of some project.
       Edges: The number of edges, including this one.
       Scaler: *scalerLeader
       Queue: *queueLeader
