@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
@@ -30,34 +31,12 @@ var callIDPattern = regexp.MustCompile(uuidPattern.String() + `|^stream_[0-9a-fA
 const maxLongPoll = time.Minute
 
 // asyncCall is the status of an async call as the API returns it.
-type asyncCall struct {
-	ID            string  `json:"Id"`
-	Function      string  `json:"Function"`
-	State         string  `json:"State"`
-	Attempts      int     `json:"Tries"`
-	MaxAttempts   int     `json:"MaxTries"`
-	EnqueuedAt    *string `json:"EnqueuedAt"`
-	NextAttemptAt *string `json:"NextTryAt"`
-	FinishedAt    *string `json:"FinishedAt"`
-	LastError     *string `json:"LastError"`
-	LastStatus    *int    `json:"LastStatus"`
-	// Method and Path are set only in lists.
-	Method string `json:"Method"`
-	Path   string `json:"Path"`
-	// Stream is set if the call delivers a stream message.
-	Stream string `json:"Stream"`
-	// LastResponse is set only on the routes for operators.
-	LastResponse string `json:"LastResponse"`
-	// OrderingKey and BlockedBy, the ID of the call that holds the key, are set only on the routes for operators.
-	WaitsForOrderingKey bool   `json:"WaitsForOrderingKey"`
-	OrderingKey         string `json:"OrderingKey"`
-	BlockedBy           string `json:"BlockedBy"`
-}
+type asyncCall callview.Line
 
 func (c *asyncCall) tableRow() []string {
 	lastOutcome := ""
 	if c.LastStatus != nil {
-		lastOutcome = strconv.Itoa(*c.LastStatus)
+		lastOutcome = strconv.Itoa(int(*c.LastStatus))
 	}
 	if c.LastError != nil {
 		lastOutcome = *c.LastError
@@ -65,14 +44,14 @@ func (c *asyncCall) tableRow() []string {
 	if c.WaitsForOrderingKey {
 		lastOutcome = "waits for its ordering key"
 	}
-	attempts := strconv.Itoa(c.Attempts)
+	attempts := strconv.Itoa(int(c.Tries))
 	// A finished call has no attempts left, whatever its limit was. The limit of a removed function is unknown.
-	if c.FinishedAt == nil && c.MaxAttempts > 0 {
-		attempts += " of " + strconv.Itoa(c.MaxAttempts)
+	if c.FinishedAt == nil && c.MaxTries > 0 {
+		attempts += " of " + strconv.Itoa(int(c.MaxTries))
 	}
 	return []string{
 		c.ID, c.Function, c.State, attempts, relativeTime(c.EnqueuedAt),
-		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastOutcome, c.Method, c.Path,
+		relativeTime(cmp.Or(c.FinishedAt, c.NextTryAt)), lastOutcome, c.Method, c.Path,
 	}
 }
 
@@ -256,19 +235,18 @@ func (e *Edge) printDeadLettersHint(ctx context.Context, c *cobra.Command, name 
 func (e *Edge) cancelCalls(
 	ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool,
 ) error {
-	var resp struct {
-		Cancelled int `json:"Cancelled"`
-	}
+	var resp callview.CancelResult
+	received := receivedJSON{target: &resp}
 	ctx, cancel := context.WithTimeout(ctx, maxLongPoll)
 	defer cancel()
-	err := e.doJSONNoTimeout(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &resp)
+	err := e.doJSONNoTimeout(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &received)
 	switch {
 	case isNotFound(err):
 		return e.operatorOnlyError()
 	case err != nil:
 		return err
 	case asJSON:
-		return PrintJSON(c.OutOrStdout(), resp)
+		return PrintJSON(c.OutOrStdout(), received.text)
 	case resp.Cancelled == 0 && !e.hasFunction(ctx, function):
 		return e.UnknownFunctionError(ctx, function)
 	}

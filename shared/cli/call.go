@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -210,14 +211,7 @@ func (cs commandSet) publishCommand() *cobra.Command {
 // printDeliveries prints the edge's JSON list of an event's deliveries, one per subscribed replica, as a
 // table. It returns an error if any delivery failed.
 func printDeliveries(out io.Writer, deliveries []byte) error {
-	var results []struct {
-		Function   string `json:"Function"`
-		Replica    string `json:"Replica"`
-		Error      string `json:"Error"`
-		Status     int    `json:"Status"`
-		Attempts   int    `json:"Tries"`
-		DurationMs int    `json:"DurationMs"`
-	}
+	var results []callview.EventResult
 	if err := json.Unmarshal(deliveries, &results); err != nil {
 		return fmt.Errorf("decoding the list of deliveries: %w", err)
 	}
@@ -232,7 +226,7 @@ func printDeliveries(out io.Writer, deliveries []byte) error {
 			failedCount++
 		}
 		rows = append(rows, []string{
-			d.Function, d.Replica, strconv.Itoa(d.Status), strconv.Itoa(d.DurationMs) + "ms", d.Error,
+			d.Function, d.Replica, strconv.Itoa(int(d.Status)), strconv.FormatUint(d.DurationMs, 10) + "ms", d.Error,
 		})
 	}
 	if err := PrintTable(out, rows); err != nil || failedCount == 0 {

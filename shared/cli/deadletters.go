@@ -176,8 +176,8 @@ func (cs commandSet) redriveOrPurge(
 		ctx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
 		defer cancel()
 		var counts struct {
-			Redriven int `json:"Redriven"`
-			Purged   int `json:"Purged"`
+			callview.RedriveResult
+			callview.PurgeResult
 		}
 		var resp json.RawMessage
 		err := e.doJSONNoTimeout(ctx, method, path, nil, &resp)
@@ -187,7 +187,7 @@ func (cs commandSet) redriveOrPurge(
 		if err == nil {
 			err = json.Unmarshal(resp, &counts)
 		}
-		affected := counts.Redriven + counts.Purged
+		affected := int(counts.Redriven + counts.Purged)
 		switch {
 		case err != nil:
 			return err

@@ -41,3 +41,16 @@ func formatDuration(d time.Duration) string {
 		return d.Round(time.Millisecond).String()
 	}
 }
+
+func valueOrZero[T any](optional *T) (value T) {
+	if optional != nil {
+		return *optional
+	}
+	return value
+}
+
+// timeOrZero parses an optional time in RFC 3339 format.
+func timeOrZero(text *string) time.Time {
+	parsed, _ := time.Parse(time.RFC3339, valueOrZero(text))
+	return parsed
+}

@@ -9,14 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
-
-// reservedHost is one element of GET /hosts.
-type reservedHost struct {
-	Host     string `json:"Host"`
-	Function string `json:"Function"`
-	State    string `json:"State"`
-}
 
 func (cs commandSet) hostsCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
@@ -40,13 +34,14 @@ func (cs commandSet) listHostsCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var hosts []reservedHost
-			err := e.DoJSON(ctx, http.MethodGet, "/hosts", nil, &hosts)
+			var hosts []procstatus.ReservedHost
+			received := receivedJSON{target: &hosts}
+			err := e.DoJSON(ctx, http.MethodGet, "/hosts", nil, &received)
 			switch {
 			case err != nil:
 				return err
 			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), hosts)
+				return PrintJSON(c.OutOrStdout(), received.text)
 			case len(hosts) == 0:
 				fmt.Fprintln(c.OutOrStdout(), "No hosts found.")
 				return nil
@@ -73,7 +68,7 @@ Remove the name from your reverse proxy first.`,
 		Args:    ArgsBetween(1, 1, "specify a host name or wildcard, such as wiki.example.com or '*.example.com'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var released reservedHost
+				var released procstatus.ReservedHost
 				err := e.DoJSON(ctx, http.MethodDelete, "/hosts/"+url.PathEscape(args[0]), nil, &released)
 				if err != nil {
 					return err

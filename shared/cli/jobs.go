@@ -16,15 +16,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// jobRun is the status of one run of a job.
-type jobRun struct {
-	ID       string `json:"Id"`
-	State    string `json:"State"`
-	ExitCode *int   `json:"ExitCode"`
-	Reason   string `json:"Reason"`
-	Output   string `json:"Output"`
-}
-
 func (cs commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run JOB [ARGUMENT]...",
@@ -95,7 +86,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 				return fmt.Errorf("reading the run: %w", err)
 			}
 			if !*asJSON && !*logs {
-				fmt.Fprint(c.OutOrStdout(), printable.String(finishedRun.Output))
+				fmt.Fprint(c.OutOrStdout(), printable.String(valueOrZero(finishedRun.Output)))
 			}
 			return finishedRun.resultError()
 		})
@@ -113,10 +104,10 @@ func (r *jobRun) resultError() error {
 		text = "run " + r.ID + " was cancelled"
 	}
 	if r.ExitCode != nil {
-		text += " with exit code " + strconv.Itoa(*r.ExitCode)
+		text += " with exit code " + strconv.Itoa(int(*r.ExitCode))
 	}
-	if r.Reason != "" {
-		text += ": " + r.Reason
+	if reason := valueOrZero(r.Reason); reason != "" {
+		text += ": " + reason
 	}
 	return errors.New(text)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,11 +15,9 @@ import (
 
 // printJobExplanation prints the response of /explain/job, after addJobHistory.
 func printJobExplanation(out io.Writer, resp []byte, programName string) error {
-	var result struct {
-		jobHistory
-		procstatus.JobExplanation
-	}
-	if err := json.Unmarshal(resp, &result); err != nil {
+	var result procstatus.JobExplanation
+	var history jobStatus
+	if err := cmp.Or(json.Unmarshal(resp, &result), json.Unmarshal(resp, &history)); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
 	}
 	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
@@ -26,10 +25,11 @@ func printJobExplanation(out io.Writer, resp []byte, programName string) error {
 		{"  Runs:", formatLabeledCounts("running", result.Running, "waiting", result.Queued)},
 		{"  Parallelism:", strconv.Itoa(result.NumberParallelJob) + " (NumberParallelJob)"},
 	}
-	for _, schedule := range result.Schedules {
+	for _, entry := range history.Schedules {
+		schedule := jobSchedule(entry)
 		rows = append(rows, []string{"  Schedule:", schedule.String() + ", " + schedule.describeNextRun()})
 	}
-	if run := result.LastRun; run != nil {
+	if run := (*jobRun)(history.LastRun); run != nil {
 		rows = append(rows, []string{"  Last run:", run.describe()})
 	}
 	for _, function := range result.UnreadyDependencies {
@@ -40,10 +40,10 @@ func printJobExplanation(out io.Writer, resp []byte, programName string) error {
 			rows = append(rows, []string{"  " + run.State + ":", run.ID + ": " + run.Reason})
 		}
 	}
-	for _, problem := range append(result.Problems, result.problems()...) {
+	for _, problem := range append(result.Problems, history.problems()...) {
 		rows = append(rows, []string{"  Error:", problem})
 	}
-	if result.ConsecutiveFailures > 0 {
+	if history.ConsecutiveFailures > 0 {
 		rows = append(rows, []string{"  Next step:", fmt.Sprintf("read the output with `%s logs job/%s`",
 			programName, result.Job)})
 	}
@@ -58,10 +58,12 @@ func jobRows(resp []byte) ([][]string, error) {
 		{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS", "SCHEDULE", "NEXT RUN", "LAST RUN", "DURATION"},
 	}
 	for _, job := range jobs {
+		lastRun := (*jobRun)(job.LastRun)
 		rows = append(rows, []string{
-			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueuedRuns),
+			job.Name, string(job.Visibility),
+			strconv.Itoa(len(job.RunningJobs)), strconv.FormatUint(job.QueueLength, 10),
 			strings.Join(append(job.Problems, job.problems()...), "; "),
-			job.describeSchedules(), job.describeNextRun(), job.LastRun.describeResult(), job.LastRun.describeDuration(),
+			job.describeSchedules(), job.describeNextRun(), lastRun.describeResult(), lastRun.describeDuration(),
 		})
 	}
 	return rows, err
@@ -69,24 +71,17 @@ func jobRows(resp []byte) ([][]string, error) {
 
 // runRows converts a JSON list of a job's runs to table rows, starting with a header.
 func runRows(resp []byte) ([][]string, error) {
-	var runs []struct {
-		ID     string `json:"Id"`
-		Status string `json:"Status"`
-		// The times are in .NET ticks; see formatTicks.
-		QueuedAtTicks  int64  `json:"InQueueTimestamp"`
-		StartedAtTicks int64  `json:"StartTimestamp"`
-		EndedAtTicks   int64  `json:"EndTimestamp"`
-		Reason         string `json:"Reason"`
-	}
+	var runs []procstatus.ListedRun
 	err := json.Unmarshal(resp, &runs)
 	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED", "DURATION", "REASON"}}
 	for _, run := range runs {
 		duration := ""
-		if run.StartedAtTicks > 0 && run.EndedAtTicks > 0 {
-			duration = formatDuration(time.Duration(max(0, run.EndedAtTicks-run.StartedAtTicks)) * 100)
+		if run.StartTimestamp > 0 && run.EndTimestamp > 0 {
+			duration = formatDuration(time.Duration(max(0, run.EndTimestamp-run.StartTimestamp)) * 100)
 		}
 		rows = append(rows, []string{
-			run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks), duration, run.Reason,
+			run.ID, run.Status, formatTicks(run.InQueueTimestamp), formatTicks(run.StartTimestamp), duration,
+			valueOrZero(run.Reason),
 		})
 	}
 	return rows, err

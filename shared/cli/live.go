@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // liveIdleTimeout is how long the /live stream may be silent. A healthy edge sends a message every second.
@@ -22,48 +23,16 @@ const liveIdleTimeout = 3 * time.Second
 var errStreamIdle = errors.New("the edge stopped sending updates")
 
 // liveState is the state of the functions and health issues, accumulated from /live, the server-sent event
-// stream that feeds the dashboard. Each message of the stream is decoded into a liveState too, and holds only
-// what changed. A liveState is immutable.
+// stream that feeds the dashboard. It is immutable.
 type liveState struct {
-	NowUnixMs        int64            `json:"Now"`
-	System           *liveSystem      `json:"System"`
-	Issues           []function.Issue `json:"Troubles"` // nil if the edge is too old to report issues
-	Functions        []liveFunction   `json:"Functions"`
-	RemovedFunctions []string         `json:"Gone"`
-}
-
-// liveSystem is the part of a /live message that describes SlimFaas itself.
-type liveSystem struct {
-	QueueIssuesLoaded bool `json:"Asked"` // false until the edge has asked the queue for its health issues
-}
-
-// liveFunction is the state of one function in a /live message.
-type liveFunction struct {
-	Name      string `json:"Name"`
-	State     string `json:"State"`
-	Reason    string `json:"Why"`
-	IssueText string `json:"TroubleText"`
-	Warning   string `json:"Warning"` // the first warning about its annotations
-
-	// SleepsAtUnixMs is when the function scales to zero unless it is called again, or 0 if that is not
-	// expected.
-	SleepsAtUnixMs       int64 `json:"SleepsAt"`
-	ReadyReplicas        int64 `json:"Running"`
-	DesiredReplicas      int64 `json:"Wanted"`
-	InFlightCalls        int64 `json:"InFlight"`
-	CallsAwaitingReplica int64 `json:"Parked"`
-	QueuedAsyncCalls     int64 `json:"Queued"`
-
-	CallsPerSecond  float64 `json:"Calls"`
-	ErrorsPerSecond float64 `json:"Errors"`
-
-	Paused bool `json:"Paused"`
-
-	LastFailedStart function.FailedStart `json:"LastFailedStart"`
+	NowUnixMs int64
+	System    *procstatus.System
+	Issues    []function.Issue // nil if the edge is too old to report issues
+	Functions []procstatus.FunctionRow
 }
 
 // apply returns a copy of s with update merged in.
-func (s liveState) apply(update liveState) liveState {
+func (s liveState) apply(update procstatus.SnapshotDelta) liveState {
 	s.NowUnixMs, s.System = update.NowUnixMs, cmp.Or(update.System, s.System)
 	if update.Issues != nil {
 		s.Issues = update.Issues
@@ -72,11 +41,13 @@ func (s liveState) apply(update liveState) liveState {
 	for _, name := range update.RemovedFunctions {
 		isOutdated[name] = true
 	}
-	for _, f := range update.Functions {
+	for _, f := range update.ChangedFunctions {
 		isOutdated[f.Name] = true
 	}
-	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f liveFunction) bool { return isOutdated[f.Name] })
-	s.Functions = append(s.Functions, update.Functions...)
+	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f procstatus.FunctionRow) bool {
+		return isOutdated[f.Name]
+	})
+	s.Functions = append(s.Functions, update.ChangedFunctions...)
 	return s
 }
 
@@ -112,12 +83,12 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 		if !ok {
 			continue
 		}
-		var update liveState
+		var update procstatus.SnapshotDelta
 		if err := json.Unmarshal(data, &update); err != nil {
 			return fmt.Errorf("unexpected response from %s (is it a SlimFaas edge?): %w", e.url, err)
 		}
 		state = state.apply(update)
-		if state.System != nil && state.System.QueueIssuesLoaded && !onUpdate(state) {
+		if state.System != nil && state.System.QueuePollIsRecent && !onUpdate(state) {
 			return nil
 		}
 	}

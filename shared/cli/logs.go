@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
@@ -150,9 +151,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	}
 	jobPath := "/job/" + url.PathEscape(opts.Name)
 	if opts.Run == "" {
-		var runs []struct {
-			ID string `json:"Id"`
-		}
+		var runs []procstatus.ListedRun
 		err := e.DoJSON(ctx, http.MethodGet, jobPath, nil, &runs)
 		var respErr *responseError
 		switch {

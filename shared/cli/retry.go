@@ -8,6 +8,8 @@ import (
 	"net/url"
 
 	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/callview"
 )
 
 // retryCalls makes the call with the ID target due now, or all calls of the function target that wait for a retry.
@@ -16,12 +18,11 @@ func (e *Edge) retryCalls(ctx context.Context, c *cobra.Command, target string, 
 	if isID {
 		query = url.Values{"id": {target}}
 	}
-	var resp struct {
-		Retried int `json:"Retried"`
-	}
+	var resp callview.RetryResult
+	received := receivedJSON{target: &resp}
 	ctx, cancel := context.WithTimeout(ctx, maxLongPoll)
 	defer cancel()
-	err := e.doJSONNoTimeout(ctx, http.MethodPost, "/async-calls/retry?"+query.Encode(), nil, &resp)
+	err := e.doJSONNoTimeout(ctx, http.MethodPost, "/async-calls/retry?"+query.Encode(), nil, &received)
 	if refusal, ok := errors.AsType[*responseError](err); ok && refusal.status == http.StatusMethodNotAllowed {
 		return errors.New("the edge runs an older release, which cannot retry waiting calls; upgrade SlimFaas")
 	}
@@ -35,7 +36,7 @@ func (e *Edge) retryCalls(ctx context.Context, c *cobra.Command, target string, 
 	case resp.Retried == 0 && !isID && !e.hasFunction(ctx, target):
 		return e.UnknownFunctionError(ctx, target)
 	case asJSON:
-		return PrintJSON(c.OutOrStdout(), resp)
+		return PrintJSON(c.OutOrStdout(), received.text)
 	case isID && resp.Retried == 0:
 		fmt.Fprintf(c.OutOrStdout(), "call %s is no longer waiting for a retry\n", target)
 	case isID:

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -17,7 +18,8 @@ func TestTopFitsEveryWindow(t *testing.T) {
 	frame := topFrame{edgeURL: "http://edge"}
 	frame.Issues = []function.Issue{{Text: "f99 crashes.", Reason: strings.Repeat("größer \x1b[2J\n", 99)}}
 	for i := range 100 {
-		frame.Functions = append(frame.Functions, liveFunction{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Reason})
+		frame.Functions = append(frame.Functions,
+			procstatus.FunctionRow{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Reason})
 	}
 	frame.Functions[99].IssueText = "f99 crashes."
 	for _, size := range [][2]int{{1, 1}, {5, 3}, {40, 10}, {80, 24}, {300, 200}} {
@@ -70,7 +72,7 @@ func TestTopShowsCausesAndAnnotationWarnings(t *testing.T) {
 	t.Parallel()
 	var frame topFrame
 	frame.Issues = []function.Issue{}
-	frame.Functions = []liveFunction{
+	frame.Functions = []procstatus.FunctionRow{
 		{Name: "a", Warning: "unknown annotation"}, {Name: "b", IssueText: "b is not ready.", Reason: "wrong port"},
 	}
 	screen := fmt.Sprint(frame.render(120, 24))

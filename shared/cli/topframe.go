@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // topFrame holds everything that `slimfaas top` shows at one moment.
@@ -89,26 +90,26 @@ func (frame topFrame) summaryLines() []styledLine {
 }
 
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
-func (frame topFrame) sortedFunctions() []liveFunction {
-	rank := func(f liveFunction) int {
+func (frame topFrame) sortedFunctions() []procstatus.FunctionRow {
+	rank := func(f procstatus.FunctionRow) int {
 		// The rank is the index of the first condition that holds.
 		return slices.Index([]bool{f.IssueText != "" || f.Warning != "", f.State != "Asleep", true}, true)
 	}
-	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b liveFunction) int {
+	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b procstatus.FunctionRow) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
+func (frame topFrame) renderTable(visibleFunctions []procstatus.FunctionRow, width int) (lines []styledLine) {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
 	for _, f := range visibleFunctions {
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), function.DisplayReason(f.Reason))
-		reason = prefixWithFailedStart(reason, f.State, f.LastFailedStart)
+		reason = prefixWithFailedStart(reason, string(f.State), f.LastFailedStart)
 		rows = append(rows, []string{
-			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
+			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(string(f.State), f.Paused),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
-			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlightCalls),
-			formatNumberOrDash(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
+			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlight),
+			formatNumberOrDash(f.PendingRequests + int64(f.QueuedCalls)),
 			prefixWithProblem(reason, f.Name, f.IssueText, f.Warning),
 		})
 	}

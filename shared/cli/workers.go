@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // workersCommand returns the `workers` command. A worker is an external process that connects to an edge and
@@ -36,18 +37,14 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var registrations []struct {
-				Name             string `json:"Name"`
-				RegisteredBy     string `json:"Holder"`
-				ConnectedWorkers int    `json:"Workers"`
-				HasStoredCalls   bool   `json:"HasCalls"`
-			}
-			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &registrations)
+			var registrations []procstatus.WorkerName
+			received := receivedJSON{target: &registrations}
+			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &received)
 			switch {
 			case err != nil:
 				return err
 			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), registrations)
+				return PrintJSON(c.OutOrStdout(), received.text)
 			case len(registrations) == 0:
 				fmt.Fprintln(c.OutOrStdout(), "No workers found.")
 				return nil
@@ -59,7 +56,7 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 					storedCalls = "yes"
 				}
 				rows = append(rows, []string{
-					registration.Name, printable.Escape(registration.RegisteredBy),
+					registration.Name, printable.Escape(registration.QuotaOwner),
 					strconv.Itoa(registration.ConnectedWorkers), storedCalls,
 				})
 			}
@@ -81,17 +78,14 @@ A name stays while it has connected workers, pending async calls or dead letters
 		Args:    ArgsBetween(1, 1, "specify a worker name or pattern, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var result struct {
-					RemovedCount int `json:"Forgotten"`
-					KeptCount    int `json:"Kept"`
-				}
+				var result procstatus.DeletedWorkerNames
 				err := e.DoJSON(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
 				if err != nil {
 					return err
 				}
-				fmt.Fprintf(c.OutOrStdout(), "names removed: %d\n", result.RemovedCount)
-				if result.KeptCount > 0 {
-					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.KeptCount)
+				fmt.Fprintf(c.OutOrStdout(), "names removed: %d\n", result.Deleted)
+				if result.Kept > 0 {
+					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.Kept)
 				}
 				return nil
 			})

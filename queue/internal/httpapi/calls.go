@@ -92,9 +92,7 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 		return nil, badRequest("Running calls cannot be cancelled. Set state to Queued or Waiting, or omit it for both.")
 	}
 	count, err := r.CancelWaiting(ctx, selection, page)
-	return struct {
-		Cancelled uint64 `json:"Cancelled"`
-	}{count}, err
+	return callview.CancelResult{Cancelled: count}, err
 }
 
 func (r request) listDeadLetters(ctx context.Context) (any, error) {
@@ -136,9 +134,7 @@ func (r request) redriveDead(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	count, err := r.RedriveDead(ctx, r.function, id)
-	return struct {
-		Redriven uint64 `json:"Redriven"`
-	}{count}, err
+	return callview.RedriveResult{Redriven: count}, err
 }
 
 // purgeDead deletes the dead letter named by the id parameter, or all of the function's.
@@ -148,9 +144,7 @@ func (r request) purgeDead(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	count, err := r.PurgeDead(ctx, r.function, id)
-	return struct {
-		Purged uint64 `json:"Purged"`
-	}{count}, err
+	return callview.PurgeResult{Purged: count}, err
 }
 
 // rejectPostWithoutRedrive responds with 405 to a POST that lacks the /redrive suffix.

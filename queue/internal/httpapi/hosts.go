@@ -8,22 +8,16 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// reservedHost is one element of GET /hosts.
-type reservedHost struct {
-	Host     string `json:"Host"`
-	Function string `json:"Function"`
-	State    string `json:"State"`
-}
-
-func describeHost(r hosts.Reservation) reservedHost {
-	return reservedHost{Host: r.Host, Function: r.Function, State: string(r.State())}
+func describeHost(r hosts.Reservation) procstatus.ReservedHost {
+	return procstatus.ReservedHost{Host: r.Host, Function: r.Function, State: string(r.State())}
 }
 
 func (r request) listHosts(ctx context.Context) (any, error) {
-	list := []reservedHost{}
+	list := []procstatus.ReservedHost{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for _, reservation := range hosts.List(m) {
 			list = append(list, describeHost(reservation))

@@ -24,6 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/surface"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -74,23 +75,23 @@ type route struct {
 
 var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
-	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
-	"POST /async-calls/retry":       {request.retryCalls, struct{ Retried uint64 }{}},
+	"DELETE /async-calls":           {request.cancelCalls, callview.CancelResult{}},
+	"POST /async-calls/retry":       {request.retryCalls, callview.RetryResult{}},
 	"GET /data":                     {request.summarizeData, data.Summary{}},
 	"GET /dead-letters":             {request.countDeadLetters, []callview.DeadLetterCount{}},
 	"GET /dead-letters/{}":          {request.listDeadLetters, []callview.Line{}},
-	"DELETE /dead-letters/{}":       {request.purgeDead, struct{ Purged uint64 }{}},
+	"DELETE /dead-letters/{}":       {request.purgeDead, callview.PurgeResult{}},
 	"POST /dead-letters/{}":         {request.rejectPostWithoutRedrive, nil},
-	"POST /dead-letters/{}/redrive": {request.redriveDead, struct{ Redriven uint64 }{}},
+	"POST /dead-letters/{}/redrive": {request.redriveDead, callview.RedriveResult{}},
 	"GET /history":                  {request.getHistory, stats.History{}},
 	"GET /history/{}":               {request.getHistory, stats.History{}},
-	"GET /hosts":                    {request.listHosts, []reservedHost{}},
-	"DELETE /hosts/{}":              {request.releaseHost, reservedHost{}},
+	"GET /hosts":                    {request.listHosts, []procstatus.ReservedHost{}},
+	"DELETE /hosts/{}":              {request.releaseHost, procstatus.ReservedHost{}},
 	"GET /savings":                  {request.getSavings, stats.Savings{}},
 	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
 	"GET /schedules/{}":             {request.listCallSchedules, nil},
-	"GET /workers":                  {request.listWorkerNames, []workerName{}},
-	"DELETE /workers/{}":            {request.deleteWorkerNames, deleteNamesResponse{}},
+	"GET /workers":                  {request.listWorkerNames, []procstatus.WorkerName{}},
+	"DELETE /workers/{}":            {request.deleteWorkerNames, procstatus.DeletedWorkerNames{}},
 }
 
 // listCallSchedules supplies a part of GET /explain/{function}.

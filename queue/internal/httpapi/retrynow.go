@@ -6,6 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -35,9 +36,7 @@ func (r request) retryCalls(ctx context.Context) (any, error) {
 		}
 	}
 	count, err := r.RetryNow(ctx, r.function, id)
-	return struct {
-		Retried uint64 `json:"Retried"`
-	}{count}, err
+	return callview.RetryResult{Retried: count}, err
 }
 
 // checkRetry explains why a call cannot be retried now, or returns nil if it can.

@@ -9,35 +9,19 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// workerName describes a function name that workers (replicas that connect to a proxy node to receive calls)
-// have registered. It is one element of GET /workers.
-type workerName struct {
-	Name             string `json:"Name"`
-	QuotaOwner       string `json:"Holder"` // whose quota the name counts against, such as an API key's holder
-	ConnectedWorkers int    `json:"Workers"`
-	// HasStoredCalls is set if unfinished calls or dead letters (permanently failed calls) are stored under
-	// the name.
-	HasStoredCalls bool `json:"HasCalls"`
-}
-
-// deleteNamesResponse is the response to DELETE /workers/{name}. It counts the names that were deleted and kept.
-type deleteNamesResponse struct {
-	Deleted int `json:"Forgotten"`
-	Kept    int `json:"Kept"` // names that match, but have workers or stored calls
-}
-
 // findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
 // any suffix.
-func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
+func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, error) {
 	// r.function is the {name} in the request's path. An empty one matches all names.
 	prefix, isWildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
 		return nil, badRequest("A wildcard is allowed only at the end of a name, as in reports-*.")
 	}
-	names := []workerName{}
+	names := []procstatus.WorkerName{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*workerfsm.State](m)
 		for entry := range state.Functions() {
@@ -46,13 +30,13 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 				continue
 			}
 			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
-				names = append(names, workerName{
+				names = append(names, procstatus.WorkerName{
 					name, workerfsm.QuotaOwner(entry.Record), entry.WorkerCount, workerfsm.HasStoredCalls(m, name),
 				})
 			}
 		}
 	})
-	slices.SortFunc(names, func(a, b workerName) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(names, func(a, b procstatus.WorkerName) int { return cmp.Compare(a.Name, b.Name) })
 	return names, err
 }
 
@@ -86,7 +70,7 @@ func (r request) deleteWorkerNames(ctx context.Context) (any, error) {
 			toDelete = append(toDelete, name.Name)
 		}
 	}
-	return deleteNamesResponse{
+	return procstatus.DeletedWorkerNames{
 		Deleted: len(toDelete), Kept: len(names) - len(toDelete),
 	}, r.DeleteWorkerNames(ctx, toDelete)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -64,16 +65,6 @@ func dependsOnPublisher(functions *replica.Set, info *httpapi.RequestInfo) bool 
 	})
 }
 
-// eventResult is the outcome of delivering an event to one replica.
-type eventResult struct {
-	Function   string `json:"Function"`
-	Replica    string `json:"Replica"`
-	Status     uint32 `json:"Status"` // 0 if there was no response
-	Attempts   uint32 `json:"Tries"`
-	Error      string `json:"Error"` // empty if delivered
-	DurationMs uint64 `json:"DurationMs"`
-}
-
 func (e Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 	httpapi.WarnAboutOrderingKey(w, r)
 	reservation, err := e.Budget.Reserve(info.QuotaKey())
@@ -110,9 +101,9 @@ func (e Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpa
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	entries := make([]eventResult, len(results))
+	entries := make([]callview.EventResult, len(results))
 	for i, result := range results {
-		entries[i] = eventResult{
+		entries[i] = callview.EventResult{
 			Function: result.GetFunction(), Replica: result.GetReplica(), Status: result.GetStatus(),
 			Attempts: result.GetTries(),
 			Error:    result.GetError(), DurationMs: result.GetDurationMs(),

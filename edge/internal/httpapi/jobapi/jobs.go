@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -271,21 +272,6 @@ func (j Routes) serveRunStatus(
 	httpapi.WriteJSON(w, status)
 }
 
-// listedRun is one item of GET /job/{name}, in the format of SlimFaas for .NET.
-type listedRun struct {
-	Name   string `json:"Name"`
-	Status string `json:"Status"`
-	ID     string `json:"Id"`
-	// PositionInQueue counts from 0 for queued runs, and down from -1 for runs that have started. The
-	// timestamps are .NET ticks (see dotNetTicks), and StartTimestamp is -1 for a queued run.
-	PositionInQueue  int   `json:"PositionInQueue"`
-	InQueueTimestamp int64 `json:"InQueueTimestamp"`
-	StartTimestamp   int64 `json:"StartTimestamp"`
-	// These are not in SlimFaas for .NET.
-	EndTimestamp int64   `json:"EndTimestamp,omitempty"`
-	Reason       *string `json:"Reason,omitempty"`
-}
-
 // dotNetTicks converts Unix milliseconds to .NET ticks, which are 100 ns intervals since the year 1. Zero
 // stays zero.
 func dotNetTicks(unixMs int64) int64 {
@@ -314,10 +300,10 @@ func (j Routes) listRuns(w http.ResponseWriter, r *http.Request, info *httpapi.R
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	}
-	list := make([]listedRun, 0, len(response.GetRuns()))
+	list := make([]procstatus.ListedRun, 0, len(response.GetRuns()))
 	startedCount, queuedCount := 0, 0
 	for _, run := range response.GetRuns() {
-		item := listedRun{
+		item := procstatus.ListedRun{
 			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run),
 			ID:               callid.ID(run.GetId()).String(),
 			InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
@@ -333,34 +319,6 @@ func (j Routes) listRuns(w http.ResponseWriter, r *http.Request, info *httpapi.R
 		list = append(list, item)
 	}
 	httpapi.WriteJSON(w, list)
-}
-
-// jobStatus is one item of /jobs/status, in the format of SlimFaas for .NET.
-type jobStatus struct {
-	Name              string           `json:"Name"`
-	Visibility        job.Visibility   `json:"Visibility"`
-	Image             string           `json:"Image"`
-	ImagesWhitelist   []string         `json:"ImagesWhitelist"`
-	NumberParallelJob int              `json:"NumberParallelJob"`
-	Resources         *job.Resources   `json:"Resources"`
-	DependsOn         []string         `json:"DependsOn"`
-	Schedules         []scheduleStatus `json:"Schedules"`
-	RunningJobs       []runningJob     `json:"RunningJobs"`
-	QueueLength       uint64           `json:"QueueLength"`
-	Problems          []string         `json:"Problems,omitempty"` // not in SlimFaas for .NET
-	// LastRun is the newest finished run, and ConsecutiveFailures counts the failed ones since the last success. Both
-	// are extensions, for callers that may list the runs.
-	LastRun             *job.Status `json:"LastRun,omitempty"`
-	ConsecutiveFailures uint32      `json:"ConsecutiveFailures,omitempty"`
-}
-
-// runningJob is a run that has started. ElementID is the run's ID, and the timestamps are .NET ticks.
-type runningJob struct {
-	Name             string `json:"Name"`
-	Status           string `json:"Status"`
-	ElementID        string `json:"ElementId"`
-	InQueueTimestamp int64  `json:"InQueueTimestamp"`
-	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
 func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
@@ -380,7 +338,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			"Jobs are unavailable: "+response.GetUnavailable()+"."))
 		return
 	}
-	list := make([]jobStatus, 0, len(response.GetJobs()))
+	list := make([]procstatus.JobStatus, 0, len(response.GetJobs()))
 	for _, entry := range response.GetJobs() {
 		var configuration job.Configuration
 		if err := json.Unmarshal(entry.GetJob().GetConfiguration(), &configuration); err != nil {
@@ -388,12 +346,12 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			continue
 		}
 		// Queued is the number of waiting runs, and Begun lists the runs that have started.
-		item := jobStatus{
+		item := procstatus.JobStatus{
 			Name: entry.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image,
 			ImagesWhitelist:   append([]string{}, configuration.ImagesWhitelist...),
 			NumberParallelJob: configuration.NumberParallelJob, Resources: configuration.Resources,
 			DependsOn: append([]string{}, configuration.DependsOn...),
-			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []runningJob{},
+			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []procstatus.RunningJob{},
 			QueueLength: entry.GetQueued(), Problems: entry.GetJob().GetProblems(),
 		}
 		if entry.GetLastRun() != nil && info.Caller.May(access.SeeRunResults) {
@@ -402,7 +360,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 		}
 		for _, run := range entry.GetBegun() {
 			id := callid.ID(run.GetId())
-			item.RunningJobs = append(item.RunningJobs, runningJob{
+			item.RunningJobs = append(item.RunningJobs, procstatus.RunningJob{
 				Name: job.RunName(run.GetJob(), id), Status: job.StateOf(run), ElementID: id.String(),
 				InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
 			})

@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -277,22 +278,12 @@ func (j Routes) deleteSchedule(
 	}
 }
 
-// scheduleStatus is one item of Schedules in /jobs/status, in the format of SlimFaas for .NET.
-type scheduleStatus struct {
-	ID                     string         `json:"Id"`
-	Schedule               string         `json:"Schedule"`
-	Image                  string         `json:"Image"`
-	NextExecutionTimestamp *int64         `json:"NextExecutionTimestamp"` // Unix seconds
-	Resources              *job.Resources `json:"Resources"`
-	DependsOn              []string       `json:"DependsOn"`
-	TimeZone               *string        `json:"TimeZone"`
-	Problem                string         `json:"Problem,omitempty"` // not in SlimFaas for .NET
-}
-
-func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSchedule) []scheduleStatus {
-	list := make([]scheduleStatus, 0, len(schedules))
+func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSchedule) []procstatus.JobSchedule {
+	list := make([]procstatus.JobSchedule, 0, len(schedules))
 	for _, entry := range schedules {
-		item := scheduleStatus{ID: callid.ID(entry.GetId()).String(), DependsOn: []string{}, Problem: entry.GetProblem()}
+		item := procstatus.JobSchedule{
+			ID: callid.ID(entry.GetId()).String(), DependsOn: []string{}, Problem: entry.GetProblem(),
+		}
 		// Configured means that the schedule comes from the job's configuration, not from the API.
 		if entry.GetConfigured() {
 			item.ID = item.ID[:8]

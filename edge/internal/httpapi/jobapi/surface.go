@@ -3,15 +3,16 @@ package jobapi
 import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // JSON has the types of the routes' bodies.
 var JSON = httpapi.JSONTypes{
 	Responses: map[string]any{
-		"GET /job/{}":            []listedRun{},
+		"GET /job/{}":            []procstatus.ListedRun{},
 		"GET /job/{}/{}":         job.Status{},
-		"GET /jobs/status":       []jobStatus{},
-		"GET /status-jobs":       []jobStatus{},
+		"GET /jobs/status":       []procstatus.JobStatus{},
+		"GET /status-jobs":       []procstatus.JobStatus{},
 		"POST /job/{}":           idResponse{},
 		"GET /job-schedules/{}":  []listedSchedule{},
 		"POST /job-schedules/{}": idResponse{},

@@ -88,19 +88,19 @@ schemas:
       Error: Why the attempt failed.
       Postponed: True if the function responded that it is busy.
   CancelResult:
-    go: struct { Cancelled uint64 }
+    go: shared/callview.CancelResult
     text: The result of cancelling calls.
     fields: {Cancelled: The number of calls that were cancelled.}
   PurgeResult:
-    go: struct { Purged uint64 }
+    go: shared/callview.PurgeResult
     text: The result of deleting dead letters.
     fields: {Purged: The number of dead letters that were deleted.}
   RedriveResult:
-    go: struct { Redriven uint64 }
+    go: shared/callview.RedriveResult
     text: The result of retrying dead letters.
     fields: {Redriven: The number of calls that were queued again.}
   RetryResult:
-    go: struct { Retried uint64 }
+    go: shared/callview.RetryResult
     text: The result of retrying waiting calls.
     fields: {Retried: The number of calls that are now due.}
   DeadLetterCount:
@@ -110,7 +110,7 @@ schemas:
       Function: The function's name.
       Dead: The number of calls that failed permanently.
   EventResult:
-    go: edge/internal/httpapi/eventapi.eventResult
+    go: shared/callview.EventResult
     text: The result of delivering an event to one replica.
     fields:
       Function: The subscribing function.
@@ -210,7 +210,7 @@ schemas:
       FinishedAt: When the run finished, or null if it has not.
       Output: The last 8 KiB that a finished run printed. Only for operators.
   JobRunSummary:
-    go: edge/internal/httpapi/jobapi.listedRun
+    go: shared/procstatus.ListedRun
     text: A job run in a list. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -222,7 +222,7 @@ schemas:
       EndTimestamp: When the run finished.
       Reason: Why the run failed, or what it is waiting for.
   Job:
-    go: edge/internal/httpapi/jobapi.jobStatus
+    go: shared/procstatus.JobStatus
     text: A job's configuration, schedules and unfinished runs.
     fields:
       Name: The job's name.
@@ -241,7 +241,7 @@ schemas:
         operators, and callers that are internal to all namespaces.
       ConsecutiveFailures: How many stored runs have failed since the last success. It is shown together with `LastRun`.
   RunningJob:
-    go: edge/internal/httpapi/jobapi.runningJob
+    go: shared/procstatus.RunningJob
     text: A job run that has started. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -250,7 +250,7 @@ schemas:
       InQueueTimestamp: When the run was accepted.
       StartTimestamp: When the run started.
   ScheduleStatus:
-    go: edge/internal/httpapi/jobapi.scheduleStatus
+    go: shared/procstatus.JobSchedule
     text: A schedule and the time of its next run.
     fields:
       Id: The schedule's ID. A schedule from an annotation has a short ID and cannot be deleted through the API.
@@ -328,14 +328,14 @@ schemas:
       Released: False if no project had the name.
       Project: The project that has it now. If empty, the next such service gets it.
   ReservedHost:
-    go: queue/internal/httpapi.reservedHost
+    go: shared/procstatus.ReservedHost
     text: A host name under which the edge serves none of its own routes.
     fields:
       Host: The name or wildcard.
       Function: The function that has or had it.
       State: "`Claimed`, `Vanished`, or `Ignored` if another workload has the function's name."
   WorkerName:
-    go: queue/internal/httpapi.workerName
+    go: shared/procstatus.WorkerName
     text: A function name that workers have registered.
     fields:
       Name: The function's name.
@@ -343,7 +343,7 @@ schemas:
       Workers: The number of connected workers.
       HasCalls: Whether unfinished calls or dead letters are stored under the name.
   DeleteNamesResult:
-    go: queue/internal/httpapi.deleteNamesResponse
+    go: shared/procstatus.DeletedWorkerNames
     text: The result of deleting worker names.
     fields:
       Forgotten: The number of names that were deleted.

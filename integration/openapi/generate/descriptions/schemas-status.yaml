@@ -556,7 +556,7 @@ schemas:
       Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
       Notes: *notes
   SnapshotChange:
-    go: edge/internal/dashboard.snapshotDelta
+    go: shared/procstatus.SnapshotDelta
     text: What has changed since the previous event.
     fields:
       Now: *edgeTime
@@ -567,7 +567,7 @@ schemas:
       Troubles: The complete list of health issues, if it has changed.
       Notes: The complete list of notes, if it has changed.
   SnapshotSystem:
-    go: edge/internal/dashboard.System
+    go: shared/procstatus.System
     text: The state of the SlimFaas components.
     fields:
       Edge: The name of this edge.
@@ -582,7 +582,7 @@ schemas:
       Port: *publicPort
       TLS: *publicTLS
   SnapshotFunction:
-    go: edge/internal/dashboard.FunctionRow
+    go: shared/procstatus.FunctionRow
     text: A function on the dashboard. Optional fields are left out when they are zero, false or empty.
     fields:
       Name: *name
