@@ -33,6 +33,8 @@ var (
 		`\s*ELIFECYCLE.*|error Command failed with exit code.*|info Visit https://yarnpkg.*|`+
 			`error: script ".*" exited with code.*`,
 		`exit status \d+|make(?:\[\d+\])?: \*\*\* .*`,
+		`\[.*\] \[\d+\] \[[A-Z]+\] (?:Worker exiting .*|Worker \(pid:\d+\) exited .*|Shutting down: Master|`+
+			`Reason: (?:Worker failed to boot|App failed to load)\.)`, // gunicorn
 		`note: .*RUST_BACKTRACE.*`,
 		`\(Background on this error at: .*`,
 		`The build failed\. Fix the build errors and run again\.`,

@@ -19,6 +19,7 @@ var wantErrorLineByFile = map[string]string{
 	"go-panic":           "panic: assignment to entry in nil map",
 	"go-signal":          "panic: runtime error: invalid memory address",
 	"gradle":             `Exception in thread "main" java.lang.IllegalStateException: DATABASE_URL is not set`,
+	"gunicorn":           "ModuleNotFoundError: No module named 'nosuch'",
 	"java":               `Caused by: java.lang.NumberFormatException: For input string: "x"`,
 	"maven":              "[ERROR] No plugin found for prefix 'spring-boot'",
 	"next":               "Error: Could not find a production build",
