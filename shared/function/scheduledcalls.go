@@ -96,7 +96,7 @@ func (a annotationSet) readScheduledCalls(isTCPOnly bool) (calls []ScheduledCall
 		}
 		switch {
 		case len(entry.diag.problems) > 0:
-			a.diag.tolerate("the entry is ignored", entry.diag.problems...)
+			a.diag.tolerate("such an entry makes no calls", entry.diag.problems...)
 		case slices.ContainsFunc(calls, func(other ScheduledCall) bool { return other.Key() == call.Key() }):
 			a.diag.addWarning("%s is ignored: it repeats an earlier entry", entry.path)
 		default:
