@@ -33,7 +33,9 @@ Quick start:
 
 Commands connect to the SlimFaas on this machine: the one started by "slimfaas up", or else the one on port
 30031 or 30021. For Kubernetes, add -n NAMESPACE (requires kubectl). For any other installation, set SLIMFAAS_URL
-and, if it requires an API key, SLIMFAAS_API_KEY.`
+and, if it requires an API key, SLIMFAAS_API_KEY.
+
+To back up calls and data, run "slimfaas queue backup FILE".`
 
 func main() {
 	// When started under the name edge, queue or scaler, this executable acts as that server program.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -69,7 +70,7 @@ func (connector *edgeConnector) addProjectNames(c *cobra.Command) {
 		}
 		target := connector.target
 		if target == nil || target.scope == nil {
-			return runWithProcesses(c, args, original, target)
+			return target.explainUnknownName(runWithProcesses(c, args, original, target))
 		}
 		ambiguous := target.scope.AmbiguousNames()
 		printsUserData := slices.Contains([]string{"call", "logs", "run"}, c.Name())
@@ -78,7 +79,7 @@ func (connector *edgeConnector) addProjectNames(c *cobra.Command) {
 			c.SetErr(qualifyingWriter(c.ErrOrStderr(), ambiguous))
 		}
 		if err := runWithProcesses(c, args, original, target); err != nil {
-			return qualifiedError{err, ambiguous}
+			return qualifiedError{target.explainUnknownName(err), ambiguous}
 		}
 		return nil
 	}
@@ -143,6 +144,13 @@ func (t *localTarget) translate(arg string, kinds []string, stderr io.Writer) (s
 	}
 	_, isProcess := findProcess(t.Status, entry.Name)
 	isFunction := slices.ContainsFunc(t.Status.Workloads, func(w wire.LocalWorkload) bool { return w.Name == entry.Name })
+	if entry.Kind != "" && !isFunction { // a similar name would be that of another project
+		t.unknownNameErr = fmt.Errorf("the %s %s of %s is not running: start it with `slimfaas up`",
+			entry.Kind, entry.DeclaredName, entry.ProjectDir)
+	} else if isProcess {
+		t.unknownNameErr = fmt.Errorf("%s is a process, which runs as long as its project; "+
+			"only ls, logs and restart apply to it", name)
+	}
 	switch {
 	case len(kinds) == 1:
 	case entry.Kind == statedir.JobKind:
@@ -151,6 +159,14 @@ func (t *localTarget) translate(arg string, kinds []string, stderr io.Writer) (s
 		prefix = cli.ProcessPrefix
 	}
 	return prefix + entry.Name, nil
+}
+
+// explainUnknownName returns a better error for a name that the edge does not know, or else err. t may be nil.
+func (t *localTarget) explainUnknownName(err error) error {
+	if t != nil && t.unknownNameErr != nil && errors.Is(err, cli.ErrUnknownName) {
+		return t.unknownNameErr
+	}
+	return err
 }
 
 // qualifyingWriter applies wire.QualifyCommands to each write.

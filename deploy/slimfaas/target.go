@@ -22,6 +22,9 @@ type localTarget struct {
 	local.Stack
 	url   string    // never a project's port, on which the edge would translate the names again
 	scope *up.Scope // nil if names are taken as they are
+
+	// unknownNameErr replaces cli.ErrUnknownName if more is known about the last name that was translated.
+	unknownNameErr error
 }
 
 // findTarget returns the local stack that a command with these names addresses, or nil if it addresses none.

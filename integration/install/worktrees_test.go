@@ -143,6 +143,8 @@ func (w *worktree) apply(t *testing.T, operation string, stackIsUp bool) {
 	if !w.isUp && stackIsUp { // without a stack, the command would try the default ports
 		if output, code := w.tryCLI("call", "api", "/who"); code == 0 {
 			t.Fatalf("a call in the stopped %s got: %s", w.who, output)
+		} else if strings.Contains(output, "did you mean") {
+			t.Fatalf("the stopped %s was offered another project's function: %s", w.who, output)
 		}
 	}
 	if !w.isUp {

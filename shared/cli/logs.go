@@ -159,8 +159,8 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 			// The name is neither a function nor a job. A 400 means that it is not even a valid job name.
 			suggestion := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
 			return logsUnavailableError{
-				fmt.Errorf("function or job %q not found%s; list them with `slimfaas ls` and `slimfaas jobs`",
-					opts.Name, suggestion),
+				fmt.Errorf("function or job %q %w%s; list them with `slimfaas ls` and `slimfaas jobs`",
+					opts.Name, ErrUnknownName, suggestion),
 			}
 		case respErr != nil && respErr.status >= http.StatusInternalServerError:
 			// The name may be that of a helper process, whose log needs no queue.

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,16 +11,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
+// ErrUnknownName is wrapped by the errors for a function or job that does not exist.
+var ErrUnknownName = errors.New("not found")
+
 // UnknownFunctionError returns the error for a function that does not exist. It asks the edge (the SlimFaas
 // proxy, for which e is an HTTP client) which functions this caller may see, and suggests the most similar
 // name.
 func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
-	return fmt.Errorf("function %q not found%s; `slimfaas ls` lists the functions",
-		name, didYouMean(name, e.functionNames(ctx)))
+	return fmt.Errorf("function %q %w%s; `slimfaas ls` lists the functions",
+		name, ErrUnknownName, didYouMean(name, e.functionNames(ctx)))
 }
 
 func (e *Edge) unknownJobError(ctx context.Context, name string) error {
-	return fmt.Errorf("job %q not found%s; `slimfaas jobs` lists the jobs", name, didYouMean(name, e.jobNames(ctx)))
+	return fmt.Errorf("job %q %w%s; `slimfaas jobs` lists the jobs",
+		name, ErrUnknownName, didYouMean(name, e.jobNames(ctx)))
 }
 
 // refusedRunError explains a 404 for a new run. An operator that is not an internal caller can list a private job,

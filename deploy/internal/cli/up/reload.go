@@ -1,6 +1,7 @@
 package up
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,6 +79,9 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	s.joinResult.ProjectURL = result.ProjectURL
 	s.logFollower.rewind(result.RemovedLogs)
 	s.joinResult.Names = result.Names
+	for name := range result.Renamed { // only the start has tried to take the name, and knows what prevented that
+		result.Renamed[name] = cmp.Or(s.joinResult.Renamed[name], result.Renamed[name])
+	}
 	s.joinResult.Renamed = result.Renamed
 	s.joinResult.PortURLs = result.PortURLs
 	s.sizeOutputPrefix()
