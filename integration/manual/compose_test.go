@@ -56,7 +56,7 @@ func TestComposeExamplesNeedOnlyTheQuickStartsNetwork(t *testing.T) {
 	examples := listComposeExamples(t)
 	var quickStart string
 	for location, text := range examples {
-		if strings.Contains(location, "getting-started/compose.md") {
+		if strings.Contains(location, "docs/getting-started/compose.md") {
 			quickStart += text
 		}
 	}
