@@ -30,7 +30,9 @@ func (cs commandSet) restartCommand() *cobra.Command {
 
 Replicas are replaced a quarter at a time while the others keep serving. With a single replica, new calls wait for
 its replacement. The command returns when all new replicas are ready. It fails if one of them crashes three times in
-a row or exceeds its start timeout, and the old replicas that have not been stopped then keep serving.`,
+a row or exceeds its start timeout, and the old replicas that have not been stopped then keep serving.
+
+On Kubernetes, fix or undo a stuck rollout first, because a restart can stop its last working pod.`,
 		Example:           "  slimfaas restart api\n  slimfaas restart api --timeout 30s",
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 1, missingFunctionMessage),

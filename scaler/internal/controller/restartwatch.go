@@ -119,7 +119,9 @@ func (st *functionState) updateRestartStatus(now time.Time, f *workload.Function
 	}
 	r.recordProgress(replicas, f)
 	isRequested := requested >= r.finalReplicas && r.replicasAfterBatch < 0
-	isStarting := isRequested && replicas.old+replicas.newReady < r.finalReplicas
+	// In an unfinished rollout, Kubernetes replaces stopped pods with more of the old version.
+	awaitsRollout := replicas.old == 0 && f.HasOnlyOldReady
+	isStarting := isRequested && (replicas.old+replicas.newReady < r.finalReplicas || awaitsRollout)
 	r.startingSince = cmp.Or(r.startingSince, now)
 	if !isStarting || replicas.awaitsExit {
 		r.startingSince = time.Time{}
@@ -167,8 +169,8 @@ func restartStartTimeout(f *workload.Function) time.Duration {
 	return cmp.Or(f.StartTimeout, timeout)
 }
 
-// recordCrashes counts the crashes of new replicas, because CrashCount stays at 1 for a container that Docker's own
-// restart policy restarts.
+// recordCrashes counts the crashes of new replicas, because CrashCount stays at 1 for one that runs for long
+// before it fails.
 func (r *restart) recordCrashes(unready []*orchestrator.Replica) {
 	for _, replica := range unready {
 		runs := r.crashedRuns[replica.Name]
@@ -193,6 +195,10 @@ func (r *restart) hasFailedToStart(replica *orchestrator.Replica) bool {
 // recordProgress updates the status. It keeps a replica's failure while that replica makes its next attempt.
 func (r *restart) recordProgress(replicas restartReplicas, f *workload.Function) {
 	s := &r.status
+	if f.HasOnlyOldReady {
+		replicas.oldReady += replicas.newReady
+		replicas.newReady = 0
+	}
 	if !s.Cause.IsFailure() || replicas.newReady > s.NewReady {
 		s.Cause = ""
 		s.Detail = f.ReplicaCreateError
@@ -201,6 +207,7 @@ func (r *restart) recordProgress(replicas restartReplicas, f *workload.Function)
 	s.NewReady = replicas.newReady
 	s.OldReady = replicas.oldReady
 	for _, replica := range replicas.unready {
+		s.Detail = cmp.Or(s.Detail, replica.Name+": it is still starting")
 		if replica.NotReadyReason != "" && (replica.Cause.IsFailure() || !s.Cause.IsFailure()) {
 			s.Cause = replica.Cause
 			s.Detail = replica.Name + ": " + function.DisplayFailure(replica.NotReadyReason)

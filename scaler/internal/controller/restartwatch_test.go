@@ -191,3 +191,25 @@ func TestRestartEndsAtZeroReplicas(t *testing.T) {
 		})
 	})
 }
+
+func TestRestartDoesNotSucceedWithPodsOfTheOldVersion(t *testing.T) {
+	t.Parallel()
+	for _, rolloutFinishes := range []bool{false, true} {
+		runWithFixture(t, twoEdges, func(fx *fixture) {
+			runRestart(fx, 1, func() {
+				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.HasOnlyOldReady = true })
+				fx.setNewestReplica(orchestrator.Ready, "", 0)
+				if got := fx.expectRestart(procstatus.RestartRunning, ""); got.NewReady != 0 || got.OldReady != 1 {
+					t.Errorf("the progress is %+v", got)
+				}
+				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.HasOnlyOldReady = !rolloutFinishes })
+				fx.sleep(10 * time.Minute)
+				if rolloutFinishes {
+					fx.expectRestart(procstatus.RestartSucceeded, "")
+				} else {
+					fx.expectRestart(procstatus.RestartFailed, function.CauseStartTimeout)
+				}
+			})
+		})
+	}
+}

@@ -93,6 +93,8 @@ type Workload struct {
 	NoScaleDownReason string
 	// StayAwakeReason says why the idle timeout does not apply, or is empty. Other scale-downs are not affected.
 	StayAwakeReason string
+	// HasOnlyOldReady means that a rollout is unfinished, and that no replica of the new version is ready.
+	HasOnlyOldReady bool
 	// WaitsForOldReplicas means that the workload cannot be scaled up from zero while it has a BlockingReplica.
 	WaitsForOldReplicas bool
 	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake

@@ -523,7 +523,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		replica.Identity = cluster.claims.identityOf(pods[name].pod)
 		w.Replicas = append(w.Replicas, replica)
 	}
-	w.StayAwakeReason = cluster.stayAwakeReason(o, w.Replicas)
+	cluster.setStayAwakeReason(&w, o)
 	flagMissingPort(w.Replicas)
 	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
 		w.DriverWarnings = append(w.DriverWarnings,

@@ -37,12 +37,14 @@ func statefulSetRollout(s *appsv1.StatefulSet) rolloutStatus {
 	return rolloutStatus{isActive: s.Status.UpdateRevision != "" && !isStaged, newRevision: s.Status.UpdateRevision}
 }
 
-// stayAwakeReason returns why the idle timeout must not apply to o, whose pods are replicas, or "".
-func (cluster *clusterCache) stayAwakeReason(o *workloadObject, replicas []orchestrator.Replica) string {
-	if o.rollout.reliesOnOldPods(cluster.podRevisions(o, replicas)) {
-		return unfinishedRolloutReason
+// setStayAwakeReason records in w, the workload of o, why its idle timeout must not apply.
+func (cluster *clusterCache) setStayAwakeReason(w *orchestrator.Workload, o *workloadObject) {
+	w.HasOnlyOldReady = o.rollout.reliesOnOldPods(cluster.podRevisions(o, w.Replicas))
+	if w.HasOnlyOldReady {
+		w.StayAwakeReason = unfinishedRolloutReason
+	} else {
+		w.StayAwakeReason = cluster.routing.selectorReason(o)
 	}
-	return cluster.routing.selectorReason(o)
 }
 
 // revisionPods summarizes the pods of one revision of a template.
