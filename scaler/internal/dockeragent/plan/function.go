@@ -233,6 +233,12 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	} else if !c.IsBeingRecreated {
 		ctr.awaitComposeUntil = time.Time{}
 	}
+	if c.Status == Restarting && !c.ExitedAt.Equal(old.ExitedAt) { // the engine restarts it, so it never counts as exited
+		ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, c.ExitedAt.Sub(c.StartedAt))
+		if old.WasReady || c.WasReady { // it does start, and may exit on purpose
+			ctr.crashCount = 1
+		}
+	}
 	switch {
 	case isNewExit:
 		ctr.classifiedExitAt, ctr.shouldRun = c.ExitedAt, ctr.shouldRun || missedStart
