@@ -112,7 +112,8 @@ func chooseStack(stacks []local.Stack, environ []string) (local.Stack, error) {
 	}
 	switch len(stacks) {
 	case 0:
-		return local.Stack{}, errors.New("no local stack is running: start it with `slimfaas up`; " + otherPlatforms)
+		return local.Stack{}, errors.New("no local stack is running: on a laptop, start it with `slimfaas up`; " +
+			otherPlatforms)
 	case 1:
 		return stacks[0], nil
 	default:

@@ -47,8 +47,9 @@ func checkSchedules(in *Installation, now time.Time) Check {
 	for _, name := range in.RemovedJobs {
 		check.Notes = append(check.Notes, Issue{
 			Kind: RemovedJob, Severity: Note, Job: name,
-			Text:   fmt.Sprintf("Job %s no longer exists, but still has a schedule.", name),
-			Reason: "The schedule starts no runs until the job returns.",
+			Text: fmt.Sprintf("Job %s no longer exists, but still has a schedule.", name),
+			Reason: "The schedule starts no runs until the job returns. `slimfaas jobs " + name +
+				"` lists any runs that still wait for it.",
 			Remedy: fmt.Sprintf("Restore the job, or list its schedules with GET /job-schedules/%[1]s and delete each with "+
 				"DELETE /job-schedules/%[1]s/ID.", name),
 		})

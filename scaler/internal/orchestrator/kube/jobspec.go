@@ -37,7 +37,8 @@ const extraJobTTL = time.Hour
 func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
 	if c.Spec.Suspend == nil || !*c.Spec.Suspend {
 		problems = append(problems,
-			"the CronJob is not suspended, so Kubernetes also runs it on its own schedule: set suspend: true")
+			"the CronJob is not suspended, so Kubernetes also runs it on its own schedule: set suspend: true, "+
+				"and copy the schedule to SlimFaas/Schedules to keep it")
 	}
 	template := &c.Spec.JobTemplate.Spec
 	base := job.Configuration{
