@@ -222,8 +222,13 @@ func TestEdgesScaleOnKubernetes(t *testing.T) {
 	kubectl("rollout", "status", "deployment/tally", "--timeout=3m")
 	scaleTo(1)
 	kubectl("annotate", "pods", edges, "controller.kubernetes.io/pod-deletion-cost=-1") // it has the WebSockets
+	const nodePort = "10.244.0.1:30021"
+	testkit.Eventually(t, testkit.Deadline, "kube-proxy routes the new Service", func() bool {
+		_, err := fetchOnNewConn("http://" + nodePort + "/ready")
+		return err == nil
+	})
 	edgeTier{
-		address: "10.244.0.1:30021",
+		address: nodePort,
 		scaleOut: func() (adminAddresses []string) {
 			for _, ip := range scaleTo(4) {
 				adminAddresses = append(adminAddresses, ip+":9090")
