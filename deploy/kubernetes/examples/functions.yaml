@@ -16,7 +16,7 @@ spec:
       annotations:
         SlimFaas/Function: "true"
         SlimFaas/ReplicasMin: "0"
-        SlimFaas/TimeoutSecondBeforeSetReplicasMin: "10"
+        SlimFaas/IdleTimeout: "10"
     spec:
       automountServiceAccountToken: false
       containers:
