@@ -23,7 +23,8 @@ func TestDeveloperSeesErrorsAndUsableAddresses(t *testing.T) {
 `}))
 	for name, title := range map[string]string{"held": "No replica ready", "page": "is waking up"} {
 		browse := func(site string) string {
-			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.Replace(up.URL, up.Name, name, 1), nil)
+			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+				strings.Replace(up.URL, up.Name, name, 1), nil)
 			harness.Must(t, err)
 			request.Header = http.Header{"Accept": {"text/html"}, "Sec-Fetch-Mode": {"navigate"}, "Sec-Fetch-Site": {site}}
 			if name == "held" {

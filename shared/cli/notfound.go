@@ -67,7 +67,8 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 func didYouMean(name string, names []string) string {
 	inNamespaces := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !strings.HasPrefix(n, name+".") })
 	// Package typed has helpers for text that a user typed, such as a misspelled name.
-	suggestion := cmp.Or(strings.Join(inNamespaces, " or "), findReplicaOwner(name, names), typed.ClosestMatch(name, names))
+	suggestion := cmp.Or(strings.Join(inNamespaces, " or "), findReplicaOwner(name, names),
+		typed.ClosestMatch(name, names))
 	if suggestion == "" || suggestion == name {
 		return ""
 	}

@@ -18,6 +18,7 @@ type ClusterQueue struct {
 	Members      []ClusterMember `json:"Members"`
 }
 
+// ClusterMember is one node of the queue.
 type ClusterMember struct {
 	Name        string `json:"Name"`
 	RaftAddress string `json:"RaftAddress"`
@@ -25,11 +26,13 @@ type ClusterMember struct {
 	IsVoter     bool   `json:"Voter"`
 }
 
+// ClusterScaler names the leading scaler.
 type ClusterScaler struct {
 	Leader string `json:"Leader"` // empty if no leading scaler is known
 	Epoch  uint64 `json:"Epoch"`  // election term of the scaler that published the function table
 }
 
+// ClusterEdge is an edge that is connected to the queue.
 type ClusterEdge struct {
 	Name    string `json:"Name"`
 	Session uint64 `json:"Session"` // ID of the edge's session in the queue

@@ -31,7 +31,8 @@ func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, 
 			}
 			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
 				names = append(names, procstatus.WorkerName{
-					name, workerfsm.QuotaOwner(entry.Record), entry.WorkerCount, workerfsm.HasStoredCalls(m, name),
+					Name: name, QuotaOwner: workerfsm.QuotaOwner(entry.Record), ConnectedWorkers: entry.WorkerCount,
+					HasStoredCalls: workerfsm.HasStoredCalls(m, name),
 				})
 			}
 		}

@@ -25,7 +25,9 @@ import (
 
 func TestOnly500OfEveryPathIsInconclusive(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ health, other int }{{500, 500}, {500, 404}, {500, 503}, {503, 503}, {502, 500}, {200, 500}} {
+	for _, c := range []struct{ health, other int }{
+		{500, 500}, {500, 404}, {500, 503}, {503, 503}, {502, 500}, {200, 500},
+	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(map[string]int{"/health": c.health, madeUpPath: c.other}[r.URL.Path])
 			_ = http.NewResponseController(w).Flush()

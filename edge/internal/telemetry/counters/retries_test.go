@@ -11,7 +11,8 @@ func TestRetryShowsProgressButIsNotACall(t *testing.T) {
 	o.RecordRetry(500, time.Second)
 	o.RecordRetry(200, time.Minute)
 	got := o.Snapshot(time.Now())
-	if len(got.Latest) > 0 || got.FinishedInWindow > 0 || got.LastAttemptAt.IsZero() || got.PeakAttemptDuration != time.Minute {
+	if len(got.Latest) > 0 || got.FinishedInWindow > 0 || got.LastAttemptAt.IsZero() ||
+		got.PeakAttemptDuration != time.Minute {
 		t.Errorf("got %+v, want progress and no call", got)
 	}
 }
