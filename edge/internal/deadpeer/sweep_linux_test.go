@@ -168,11 +168,19 @@ func (p path) open(t *testing.T) (e *edgetest.Edge, caller, server peer) {
 	t.Cleanup(func() { _ = conn.Close() })
 	var responding sync.WaitGroup
 	responding.Go(func() {
-		if accepted, err := replicaListener.Accept(); err == nil {
+		for server.socket == nil {
+			accepted, err := replicaListener.Accept()
+			if err != nil {
+				return
+			}
 			t.Cleanup(func() { _ = accepted.Close() })
+			request := bufio.NewReader(accepted)
+			if _, err := request.Peek(1); err != nil {
+				continue // on a busy machine, the edge may abandon a slow dial and make another
+			}
 			server = peer{accepted, accepted, accepted}
 			if !p.isTCP {
-				_, _ = http.ReadRequest(bufio.NewReader(accepted))
+				_, _ = http.ReadRequest(request)
 				_, _ = io.WriteString(accepted, p.response)
 			}
 		}
@@ -187,6 +195,8 @@ func (p path) call(t *testing.T, conn net.Conn) peer {
 	stream := conn
 	switch {
 	case p.isTCP:
+		_, err := io.WriteString(conn, ".")
+		must(t, err)
 		return peer{conn, conn, conn}
 	case p.isTLS:
 		stream = tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
