@@ -108,6 +108,7 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 	// A request can have an effect even if the page cannot read the response, so check the access log too.
 	responses := countLoggedResponses(c, "Chrome")
 	for _, request := range append(append([]string{}, operatorRequests...), privateRequests...) {
+		request, _, _ = strings.Cut(request, "?") // the log has no queries
 		if responses[request]["404"] == 0 {
 			t.Errorf("no page's %s came to the edge", request)
 		}
