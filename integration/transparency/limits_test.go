@@ -207,7 +207,8 @@ var notLimits = map[string]string{
 		upstream.maxStaleConns upstream.unreliableTTL proxy.shutdownNoticeTimeout proxy.shutdownPollInterval
 		proxy.maxReasonBytes proxy.acceptDelay call.reconnectDelay call.maxRetryAfter call.crashRetryAfter
 		replica.maxSuspicionDuration replica.crashLoopMinCrashes replica.crashLoopMinDuration
-		replica.skipEveryNthSignal replica.timeoutReportWindow proxy.maxRefusals proxy.refusalBackoff`,
+		replica.skipEveryNthSignal replica.timeoutReportWindow proxy.maxRefusals proxy.refusalBackoff
+		call.maxOutputBytes call.maxOutputLines call.outputReadTimeout`,
 	"It only changes how bytes are copied, and reaching it would exhaust the kernel's memory for sockets.": `
 		tcprelay.maxBulkBuffers tcprelay.maxPipes`,
 	"It only paces a burst over hundreds of HTTP/2 connections, as in TestStalledStreamsStayWithinBudget.": `
