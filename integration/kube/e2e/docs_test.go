@@ -475,6 +475,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	operationsPage.placeholders = strings.NewReplacer("<installation id>",
 		strings.Fields(operationsPage.runCommand(t, queueStatusCommand))[1])
 	operationsPage.runBlock(t, "slimfaas queue backup -n")
+	operationsPage.runBlock(t, "-- /queue backup - >")
 	operationsPage.runBlock(t, "create configmap slimfaas-queue-rejoin")
 	operationsPage.waitForOutput(t, queueStatusCommand, "leader")
 	operationsPage.runBlock(t, "restore-queue.sh")
