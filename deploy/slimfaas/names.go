@@ -103,9 +103,9 @@ func (connector *edgeConnector) translateArgs(c *cobra.Command, p nameParameter,
 	for _, name := range names {
 		bareNames = append(bareNames, name[strings.IndexByte(name, '/')+1:])
 	}
-	connector.target = connector.findTarget(c.Context(), bareNames)
+	connector.target, err = connector.findTarget(c.Context(), bareNames)
 	if connector.target == nil {
-		return nil
+		return err
 	}
 	for i, name := range names {
 		if c.Name() == "logs" && list == nil && componentNamePattern.MatchString(name) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -28,11 +29,11 @@ type localTarget struct {
 }
 
 // findTarget returns the local stack that a command with these names addresses, or nil if it addresses none.
-func (connector *edgeConnector) findTarget(ctx context.Context, names []string) *localTarget {
+func (connector *edgeConnector) findTarget(ctx context.Context, names []string) (*localTarget, error) {
 	address, _ := cli.EdgeFromEnv(connector.environ)
 	port := loopbackPort(address)
 	if connector.kubernetesNamespace != "" || (address != "" && port == 0) {
-		return nil
+		return nil, nil
 	}
 	scope := up.NewScope(up.WorkingDir(connector.environ), connector.environ)
 	stacks := localStacks(ctx, connector.environ)
@@ -41,10 +42,15 @@ func (connector *edgeConnector) findTarget(ctx context.Context, names []string) 
 			stacks = slices.Insert(stacks, 0, shared)
 		}
 	} else if len(stacks) > 1 {
-		return nil // connect asks the user to choose
+		return nil, nil // connect asks the user to choose
 	}
 	if address == "" && len(stacks) == 0 {
-		return connector.findOnDefaultPorts(ctx, scope)
+		// On a default port, the shared stack would get the name as it is, which may be another project's.
+		isAmbiguous := func(name string) bool { return slices.Contains(scope.AmbiguousNames(), name) }
+		if slices.ContainsFunc(names, isAmbiguous) && local.MayBeRunning(ctx, scope.StackDir) {
+			return nil, errors.New("the local stack did not respond in time, so nothing was sent; try again")
+		}
+		return connector.findOnDefaultPorts(ctx, scope), nil
 	}
 	for _, stack := range stacks {
 		target := &localTarget{Stack: stack, url: stack.Status.URL}
@@ -52,19 +58,19 @@ func (connector *edgeConnector) findTarget(ctx context.Context, names []string) 
 			target.scope = scope
 		}
 		if address == "" {
-			return target
+			return target, nil
 		}
 		if isEdgePort(stack, port) {
 			target.url = address
-			return target
+			return target, nil
 		}
 		project, ok := readStateFile[wire.LocalProjects](stack, statedir.ProjectsFile).Ports[port]
 		if ok && target.scope != nil {
 			target.scope = up.NewScope(project.Folder, connector.environ)
-			return target
+			return target, nil
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // findOnDefaultPorts returns the project's stack that connect would reach as a last resort, if there is one.

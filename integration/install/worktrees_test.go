@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
@@ -214,4 +215,20 @@ func TestWorktreesStayApart(t *testing.T) {
 		text, _ := os.ReadFile(w.upLog)
 		w.wantOwn(string(text))
 	}
+}
+
+func TestNamesAreNotSentWhileTheSupervisorHangs(t *testing.T) {
+	harness.LimitedParallel(t)
+	m := Machine{Command: localCommands(t)}
+	manifest := strings.Replace(checkoutManifest, "exec sleep", "echo $PPID >supervisor.pid; exec sleep", 1)
+	first := writeCheckout(t, m, "first", manifest)
+	second := writeCheckout(t, m, "second", manifest)
+	first.start()
+	second.start()
+	pid, err := strconv.Atoi(second.awaitFile("supervisor.pid"))
+	harness.Must(t, err)
+	harness.Must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	output, _ := second.tryCLI("run", "reset-db")
+	harness.Must(t, syscall.Kill(pid, syscall.SIGCONT))
+	wantSubstrings(t, output, "nothing was sent")
 }

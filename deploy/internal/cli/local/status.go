@@ -70,6 +70,12 @@ func OpenStack(ctx context.Context, dir string) (stack Stack, isRunning bool) {
 	return Stack{Dir: dir, Status: status}, err == nil
 }
 
+// MayBeRunning is like OpenStack, but also counts a stack that is too slow to respond.
+func MayBeRunning(ctx context.Context, dir string) bool {
+	_, err := fetchStatus(ctx, dir)
+	return err == nil || errors.Is(err, context.DeadlineExceeded)
+}
+
 // Restart asks the stack's supervisor for a restart, and does not wait for it.
 func (s Stack) Restart(ctx context.Context, request wire.LocalRestart) error {
 	token, err := secret.Read(filepath.Join(s.Dir, "secrets"), keys.AgentTokenFile)
