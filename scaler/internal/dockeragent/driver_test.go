@@ -241,7 +241,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 	id := env.createFunction("web", map[string]string{"mine": "1"}, func(c *container.Config, h *container.HostConfig) {
 		c.Env, c.User, c.Hostname, c.StopTimeout = []string{"A=b"}, "65532", "fixed", &stopTimeoutSeconds
 		c.Healthcheck = &container.HealthConfig{
-			Test: []string{"CMD", "/demo-function", "http://localhost:8080/health"}, Interval: time.Hour,
+			Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: time.Hour,
 		}
 		h.NetworkMode = container.NetworkMode(networkName)
 		h.Memory, h.CapDrop, h.ReadonlyRootfs = 64<<20, []string{"ALL"}, true

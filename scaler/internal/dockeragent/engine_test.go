@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,9 +121,9 @@ func (env *engineEnv) startAgent() (stop func()) {
 func (env *engineEnv) connectScaler() (*agentclient.Driver, *orchestratortest.Relay) {
 	env.t.Helper()
 	socket := filepath.Join(env.stateDir, wire.LocalSocket)
-	testkit.Eventually(env.t, 20*time.Second, "the agent's socket exists", func() bool {
-		_, err := os.Stat(socket)
-		return err == nil
+	testkit.Eventually(env.t, 20*time.Second, "the agent listens", func() bool {
+		conn, err := net.Dial("unix", socket)
+		return err == nil && conn.Close() == nil
 	})
 	relay := orchestratortest.NewRelay(env.t, "unix", socket)
 	client := agentclient.New(agentclient.Options{Socket: relay.Address, Token: "secret"})
