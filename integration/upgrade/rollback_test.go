@@ -29,6 +29,17 @@ func TestRollbackRecipes(t *testing.T) {
 		r.Stop(syscall.SIGTERM)
 		r.runAndCheck()
 	})
+	t.Run("no backup", func(t *testing.T) {
+		r := startRollback(t, 1)
+		if !r.baseHas("ordered_accept") {
+			t.Skip("the manual has no such recipe for a version without ordering keys")
+		}
+		r.upgradeNode()
+		r.writeNewEntries(true)
+		r.binaries.Use(r.oldQueue, r.Queues()...)
+		r.Stop(syscall.SIGTERM)
+		r.runAndCheck()
+	})
 	t.Run("backup from before the upgrade", func(t *testing.T) {
 		r := startRollback(t, 1)
 		r.runOldQueue("backup", r.backup)
