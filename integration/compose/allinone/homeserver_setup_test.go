@@ -66,6 +66,10 @@ func newHomeServer(t *testing.T, siteNames ...string) *homeServer {
 
 func (h *homeServer) remove() {
 	if h.t.Failed() {
+		for _, command := range []string{"calls", "dead-letters ls", "explain app"} {
+			output, _ := h.awaitOutput(command, "")
+			h.t.Log(output)
+		}
 		h.t.Log(docker(h.t, "ps", "-a"), "\n", h.compose("server", "logs", "--no-color", "--tail", "120"))
 	}
 	projects := []string{"server"}

@@ -108,7 +108,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 	case ctr.shouldRun && ctr.Status == Paused:
 		return Unpause, ctr.nextActionAt, true
 	case ctr.shouldRun && !ctr.isUp():
-		return Start, laterTime(ctr.nextActionAt, ctr.awaitComposeUntil), true
+		return Start, laterTime(ctr.nextActionAt, f.leftToComposeUntil(ctr)), true
 	case ctr.shouldRun:
 		return 0, dueAt, false
 	case ctr.IsClone && !ctr.isUp():
@@ -119,6 +119,18 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 		return Stop, ctr.nextActionAt, true
 	}
 	return 0, dueAt, false
+}
+
+// leftToComposeUntil returns until when Compose may be recreating a container. Compose 1 connects the new one to its
+// networks after creating it, and removes the old one last.
+func (f *Function) leftToComposeUntil(ctr *trackedContainer) time.Time {
+	until := ctr.awaitComposeUntil
+	for _, old := range f.containers {
+		if ctr.Status == Created && f.successorOf(old) == ctr {
+			until = laterTime(until, old.awaitComposeUntil)
+		}
+	}
+	return until
 }
 
 // RecordActionResult records the completion of an action. Call it after passing the container's new state to

@@ -461,6 +461,17 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim.advance(recreateTimeout).scale(1).advance(0).expectReplicasAndActions(1, "start a")
 }
 
+func TestNewContainerWaitsUntilComposeHasConnectedIt(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
+	sim.containers["a"].IsBeingRecreated = true
+	sim.observe("a")
+	sim.containers["b"] = &Container{ID: "b", Name: "a", ReplicaNumber: 1}
+	sim.observe("b")
+	sim.scale(1).advance(5 * time.Second).expectReplicasAndActions(1)
+	sim.remove("a").advance(0).expectReplicasAndActions(1, "start b") // as after `up --no-start`
+}
+
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
 func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 	t.Parallel()
