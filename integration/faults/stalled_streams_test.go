@@ -30,7 +30,7 @@ import (
 
 const (
 	stalledUploadCost   = 512 << 10
-	stalledResponseCost = 160 << 10
+	stalledResponseCost = 192 << 10
 	defaultStallBudget  = 128 << 20 // EDGE_MAX_STALLED_BYTES
 )
 

@@ -195,7 +195,7 @@ var allowances = []allowance{
 	},
 	{
 		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](limits.md#stalled-http2-streams).",
-		reason:     "An upload holds up to 512 KiB of the edge's memory, and a gRPC response 160 KiB.",
+		reason:     "An upload holds up to 512 KiB of the edge's memory, and a gRPC response 192 KiB.",
 		protection: "stalled streams", outcomes: `\w+ cut, OK complete|OK complete, \w+ cut`,
 	},
 	{

@@ -25,8 +25,8 @@ const (
 	// default is enough.
 	ResponseWindow = 64 << 10
 	// responseCost is what a stalled gRPC response holds: its window, what the probe has read ahead, the proxy's copy
-	// buffer of 32 KiB, and 48 KiB for the stacks and the state of its two streams.
-	responseCost = ResponseWindow + minStalledBytes + (32+48)<<10
+	// buffer of 32 KiB, and 80 KiB for the stacks, frames and state of its two streams.
+	responseCost = ResponseWindow + minStalledBytes + (32+80)<<10
 	// warnInterval is the minimum time between warnings about evicted streams.
 	warnInterval = time.Minute
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-const responseCost = 160 << 10
+const responseCost = 192 << 10
 
 type endlessBody struct{}
 
