@@ -52,9 +52,9 @@ e2e-compose-full: compose-older-release e2e-compose ## run e2e-compose at full s
 	@cd integration && COMPOSE="$(COMPOSE)" go test -count=1 -run TestComposeExamples ./manual
 compose-older-release:
 	@integration/bench/base.sh $$(git rev-parse $(BEFORE_PROJECT_NAMES))
-e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose
-e2e-compose-v5: bin/tools/docker-compose e2e-compose ## run e2e-compose with Compose v5, built from source
-bin/tools/docker-compose: .tools/compose/go.mod
+e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose-v5
+e2e-compose-v5: bin/tools/docker-compose-v5 e2e-compose ## run e2e-compose with Compose v5, built from source
+bin/tools/docker-compose-v5: .tools/compose/go.mod
 	@echo "building Compose v5: the first time it takes some minutes"
 	@mkdir -p bin/tools && cd .tools/compose && \
 	  GOWORK=off go build -ldflags '-s -w' -o ../../$@ github.com/docker/compose/v5/cmd
