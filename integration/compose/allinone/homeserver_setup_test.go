@@ -67,8 +67,10 @@ func newHomeServer(t *testing.T, siteNames ...string) *homeServer {
 func (h *homeServer) remove() {
 	if h.t.Failed() {
 		for _, command := range []string{"calls", "dead-letters ls", "explain app"} {
-			output, _ := h.awaitOutput(command, "")
-			h.t.Log(output)
+			query := exec.Command("sh", "-c", "timeout 30 $COMPOSE exec -T slimfaas /edge "+command)
+			query.Dir = filepath.Join(h.dir, "server")
+			output, _ := query.CombinedOutput() // it says whether it failed
+			h.t.Logf("%s", output)
 		}
 		h.t.Log(docker(h.t, "ps", "-a"), "\n", h.compose("server", "logs", "--no-color", "--tail", "120"))
 	}

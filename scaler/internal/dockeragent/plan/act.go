@@ -27,9 +27,11 @@ func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time
 		// running. Run its replacement instead.
 		if successor := f.successorOf(ctr); successor != nil && ctr.shouldRun {
 			ctr.shouldRun, successor.shouldRun = false, true
+			ctr.forceStop = true // a wake may have started it just after Compose stopped it
 		}
 	}
-	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return f.successorOf(ctr) == nil }) {
+	isManaged := func(ctr *trackedContainer) bool { return f.successorOf(ctr) == nil || ctr.isUp() }
+	for _, ctr := range f.sortedContainers(isManaged) {
 		kind, dueAt, ok := f.nextAction(ctr)
 		switch {
 		case !ok:

@@ -472,6 +472,19 @@ func TestNewContainerWaitsUntilComposeHasConnectedIt(t *testing.T) {
 	sim.remove("a").advance(0).expectReplicasAndActions(1, "start b") // as after `up --no-start`
 }
 
+func TestOldContainerThatWokeDuringRecreateIsStopped(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
+	sim.function.PausesToSleep = true
+	sim.scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
+	sim.containers["a"].IsBeingRecreated = true
+	sim.observe("a")
+	sim.containers["b"] = &Container{ID: "b", Name: "a", ReplicaNumber: 1}
+	sim.observe("b")
+	sim.advance(0).expectReplicasAndActions(1, "stop a")
+	sim.startByUser("b").advance(time.Hour).expectReplicasAndActions(1)
+}
+
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
 func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 	t.Parallel()
