@@ -9,6 +9,13 @@ import (
 // waitingCondition says why a wanted container is not running. Older edges look for the word "crash" in its text.
 func (ctr *trackedContainer) waitingCondition() function.Condition {
 	hasCrashed := ctr.Status == Restarting || ctr.stopCause == CauseCrash
+	keepsExitingEarly := ctr.hasExited() && ctr.ExitCode == 0 && ctr.crashCount > 1 && !ctr.WasReady
+	if keepsExitingEarly && !hasCrashed && ctr.lastError == "" {
+		return function.Condition{
+			Cause:  function.CauseOther,
+			Detail: "it exits with code 0 before it is ready; its command must stay in the foreground",
+		}
+	}
 	if ctr.lastError != "" || !hasCrashed {
 		return failedAction(ctr.lastError)
 	}
