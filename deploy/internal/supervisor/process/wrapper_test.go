@@ -72,7 +72,7 @@ func stopPool(t *testing.T, spec Spec) string {
 	t.Helper()
 	for _, program := range []string{"python3", spec.Argv[0]} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skip(err)
+			t.Skipf("%s is not installed: %v", program, err)
 		}
 	}
 	spec.Name = "pool"
