@@ -39,6 +39,9 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	action := info.Action(r.Method)
 	f, decision := a.decideRoute(info, action)
+	if action == access.Call && f == nil && a.awaitWorkers(r) {
+		f, decision = a.decideRoute(info, action)
+	}
 	// The wait does not depend on whether the resource exists, so its duration reveals nothing.
 	if decision != access.Allow && action.IsOpenToReplicas() && a.AwaitAddress(r, info) {
 		f, decision = a.decideRoute(info, action)

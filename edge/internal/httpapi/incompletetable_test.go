@@ -1,8 +1,11 @@
 package httpapi_test
 
 import (
+	"context"
 	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 )
@@ -18,5 +21,23 @@ func TestNoFunctionIsMissingWhileWorkersAreUnknown(t *testing.T) {
 				t.Errorf("workers unknown: %t: %s got %d, want %d", isUnknown, name, w.Code, want)
 			}
 		}
+	}
+}
+
+func TestUnknownNameWaitsForWorkersAtTheStart(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[time.Duration]int{
+		time.Second: http.StatusNotFound, time.Minute: http.StatusServiceUnavailable,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fx := apitest.NewFixture(t)
+			knownAt := time.Now().Add(delay)
+			fx.API.AwaitFunctionTable = func(context.Context) error { return nil }
+			fx.API.WorkersUnknown = func() bool { return time.Now().Before(knownAt) }
+			w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/function/render/")
+			if w.Code != want {
+				t.Errorf("with workers listed after %v: got %d, want %d", delay, w.Code, want)
+			}
+		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -112,7 +113,26 @@ func (a *API) functionForHost(r *http.Request, identity *callerIdentity, info *R
 const (
 	functionTableWaitTimeout = 5 * time.Second // measured from the start of the edge
 	maxFunctionTableWaiters  = 1000
+	workersPollInterval      = 10 * time.Millisecond
 )
+
+// awaitWorkers continues the wait of awaitFunctionTable for a name that the first table lacks, because the workers may
+// be listed a moment later. It reports whether it has waited.
+func (a *API) awaitWorkers(r *http.Request) (hasWaited bool) {
+	if a.KnowsAllFunctions() || a.AwaitFunctionTable == nil {
+		return false
+	}
+	defer a.functionTableWaiters.Add(-1)
+	if a.functionTableWaiters.Add(1) > maxFunctionTableWaiters {
+		return false
+	}
+	ctx, cancel := context.WithDeadline(r.Context(), a.startedAt.Add(functionTableWaitTimeout))
+	defer cancel()
+	for !a.KnowsAllFunctions() && notify.Sleep(ctx, workersPollInterval) {
+		hasWaited = true
+	}
+	return hasWaited
+}
 
 // awaitFunctionTable blocks until a starting edge has the function table. Monitoring requests do not wait.
 func (a *API) awaitFunctionTable(r *http.Request) {
