@@ -49,7 +49,7 @@ type Table struct {
 	recentFingerprints fingerprintHistory
 	deletedAt          map[string]time.Time // when each deletion was applied, on the monotonic clock
 	subscribers        []*func(*Entry)
-	pendingChanges     []*Entry // changes not yet passed to subscribers
+	pendingChanges     []*Entry // changes not yet passed to subscribers; nil stands for a call of MarkSynced
 	notifying          bool     // a goroutine is calling the subscribers
 }
 
@@ -287,6 +287,10 @@ func (t *Table) notifyAndUnlock() {
 		t.pendingChanges = nil
 		t.mu.Unlock()
 		for _, e := range changes {
+			if e == nil {
+				t.syncedOnce.Do(func() { close(t.synced) })
+				continue
+			}
 			for _, f := range subs {
 				(*f)(e)
 			}
@@ -298,10 +302,15 @@ func (t *Table) notifyAndUnlock() {
 }
 
 // MarkSynced permanently marks the table as complete. A Follower calls it after its first pull, and the
-// leading scaler after it has built the table.
-func (t *Table) MarkSynced() { t.syncedOnce.Do(func() { close(t.synced) }) }
+// leading scaler after it has built the table. If subscribers are being called, it takes effect once they have
+// seen all earlier changes, so that their own copies of the functions are complete too.
+func (t *Table) MarkSynced() {
+	t.mu.Lock()
+	t.pendingChanges = append(t.pendingChanges, nil)
+	t.notifyAndUnlock()
+}
 
-// Synced reports whether MarkSynced was called. Until then, a function that is missing from the table may
+// Synced reports whether MarkSynced has taken effect. Until then, a function that is missing from the table may
 // still exist.
 func (t *Table) Synced() bool {
 	select {

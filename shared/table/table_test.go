@@ -331,3 +331,32 @@ func BenchmarkApply(b *testing.B) {
 		table.Apply(newRecord(all[i%len(all)].Record.Name, 1, seq))
 	}
 }
+
+// A subscriber with its own copy of the functions would otherwise conclude that one of them has been removed.
+func TestTableIsSyncedOnlyAfterSubscribersHaveEveryRecord(t *testing.T) {
+	t.Parallel()
+	table := New()
+	notifying := make(chan struct{})
+	resume := make(chan struct{})
+	var seenBeforeSync []string
+	table.OnChange(func(e *Entry) {
+		if e.Record.GetName() == "announced" {
+			close(notifying)
+			<-resume
+		}
+		if !table.Synced() {
+			seenBeforeSync = append(seenBeforeSync, e.Record.GetName())
+		}
+	})
+	var bus sync.WaitGroup
+	bus.Go(func() { table.Apply(newRecord("announced", 1, 1)) })
+	<-notifying
+	table.Apply(newRecord("pulled", 1, 2))
+	table.MarkSynced()
+	table.Apply(newRecord("later", 1, 3))
+	close(resume)
+	bus.Wait()
+	if want := []string{"announced", "pulled"}; !slices.Equal(seenBeforeSync, want) {
+		t.Errorf("before the table was synced, the subscriber saw %q, want %q", seenBeforeSync, want)
+	}
+}
