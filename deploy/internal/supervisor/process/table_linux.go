@@ -117,7 +117,7 @@ func readArgv(pid int) []string {
 // if the kernel does not list children in /proc.
 func (p *Process) listDescendants() (pids []int, ok bool) {
 	pids = []int{p.PID}
-	ourChildren, ok := listChildren(os.Getpid())
+	ourChildren, ok := p.listSelfAndOrphans()
 	if !ok {
 		return nil, false
 	}
@@ -137,13 +137,10 @@ func (p *Process) listDescendants() (pids []int, ok bool) {
 // all processes: as the subreaper, this program is an ancestor of every descendant of p, so only its own
 // subtree is searched, without the other processes that the Manager started and their descendants.
 func (p *Process) listPossibleDescendants() []procInfo {
-	pids, ok := listChildren(os.Getpid())
+	pids, ok := p.listSelfAndOrphans()
 	if !ok {
 		return listProcesses()
 	}
-	p.manager.mu.Lock()
-	pids = slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.manager.running[pid] != nil })
-	p.manager.mu.Unlock()
 	var all []procInfo
 	for i := 0; i < len(pids); i++ {
 		info, err := readProcess(pids[i])
@@ -155,6 +152,14 @@ func (p *Process) listPossibleDescendants() []procInfo {
 		pids = append(pids, children...)
 	}
 	return all
+}
+
+// listSelfAndOrphans returns the children of this program, without the other processes that the Manager started.
+func (p *Process) listSelfAndOrphans() (pids []int, ok bool) {
+	pids, ok = listChildren(os.Getpid())
+	p.manager.mu.Lock()
+	defer p.manager.mu.Unlock()
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.manager.running[pid] != nil }), ok
 }
 
 // listChildren returns the children of a process, or false if they are not available. It parses

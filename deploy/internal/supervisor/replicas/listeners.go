@@ -81,6 +81,11 @@ func (l *listenerTracker) scan(
 	}
 	if len(unchecked) > 0 {
 		heldByTree := ports.SocketsHeldBy([]int{l.process.PID}, unchecked)
+		if len(heldByTree) > 0 {
+			// The wide search is left to the next scan, which is rarely needed. When many replicas start at once, it
+			// would make the others overdue too.
+			searchAllProcesses = false
+		}
 		if len(heldByTree) < len(unchecked) {
 			// search the descendants only if needed: usually the root process itself listens
 			heldByTree = append(heldByTree, ports.SocketsHeldBy(l.process.TreePIDs(searchAllProcesses), unchecked)...)
