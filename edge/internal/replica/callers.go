@@ -61,10 +61,18 @@ func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 	}
 }
 
-// ownersByAddress returns the addresses that identify the snapshot's replicas or runs as callers.
+// ownedAddress is an address and one of its owners.
+type ownedAddress struct {
+	addr  netip.Addr
+	owner addressOwner
+}
+
+// ownersByAddress returns the addresses that identify the snapshot's replicas or runs as callers. Equal owners of
+// one address appear once, because on a laptop all replicas have the same address.
 func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addressOwner] {
 	return func(yield func(netip.Addr, addressOwner) bool) {
 		record := snapshot.record
+		seen := map[ownedAddress]bool{}
 		for _, r := range record.GetReplicas() {
 			for _, address := range callerAddresses(r) {
 				addr, err := netip.ParseAddr(address.GetIp())
@@ -79,9 +87,11 @@ func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addres
 					isStopping:    r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE || address.GetExpiresUnixMs() != 0,
 					expiresUnixMs: address.GetExpiresUnixMs(),
 				}
-				if !yield(addr.Unmap().WithZone(""), owner) {
+				owned := ownedAddress{addr: addr.Unmap().WithZone(""), owner: owner}
+				if !seen[owned] && !yield(owned.addr, owner) {
 					return
 				}
+				seen[owned] = true
 			}
 		}
 	}

@@ -59,3 +59,25 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
+	t.Parallel()
+	s := replica.NewSet(load.NewTracker())
+	addr := netip.MustParseAddr("127.0.0.1")
+	for i, step := range []struct {
+		function    string
+		replicas    int
+		wantTrusted bool
+	}{{"a", 3, true}, {"b", 2, true}, {"a", 1, true}, {"a", 0, true}, {"b", 3, true}, {"b", 0, false}} {
+		record := &wire.FunctionRecord{Name: step.function, Version: &wire.Version{Epoch: 1, Seq: uint64(i + 1)}}
+		for n := range step.replicas {
+			r := newReplica(n, ready)
+			r.Host = addr.String()
+			record.Replicas = append(record.Replicas, r)
+		}
+		s.Apply(record, &function.Specification{})
+		if got := s.Trusts(addr); got != step.wantTrusted {
+			t.Errorf("after %s was scaled to %d, trusted is %v", step.function, step.replicas, got)
+		}
+	}
+}
