@@ -44,8 +44,13 @@ func (a *API) KnowsAllFunctions() bool {
 }
 
 // FindFunctionOrRefuse returns the function that the request names. If there is none, it writes the error response.
-func (a *API) FindFunctionOrRefuse(w http.ResponseWriter, info *RequestInfo) (f *replica.Function, ok bool) {
+func (a *API) FindFunctionOrRefuse(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo,
+) (f *replica.Function, ok bool) {
 	f, ok = a.FindFunction(info.Name)
+	if !ok && a.awaitWorkers(r) {
+		f, ok = a.FindFunction(info.Name)
+	}
 	switch {
 	case ok:
 	case !a.KnowsAllFunctions():

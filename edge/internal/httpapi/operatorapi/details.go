@@ -176,7 +176,7 @@ type activityResponse struct {
 
 // serveActivity serves /activity/{function}: the function's replicas, settings and recent delivery attempts.
 func (o Routes) serveActivity(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	f, ok := o.api.FindFunctionOrRefuse(w, r, info)
 	if !ok {
 		return
 	}

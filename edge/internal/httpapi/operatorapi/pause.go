@@ -43,7 +43,7 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 		o.resumeRemovedFunction(w, r, info.Name)
 		return
 	}
-	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	f, ok := o.api.FindFunctionOrRefuse(w, r, info)
 	if !ok {
 		return
 	}

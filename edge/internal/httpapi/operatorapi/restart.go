@@ -13,7 +13,7 @@ import (
 // function, and returns the same JSON as /explain/{function}. That JSON has the field Restarting until all
 // replicas have been replaced.
 func (o Routes) serveRestart(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	f, ok := o.api.FindFunctionOrRefuse(w, r, info)
 	if !ok {
 		return
 	}

@@ -29,7 +29,7 @@ type scaleRequest struct {
 // serveScale serves PUT /scale/{function}. It stores the requested replica count in the queue, and responds
 // like /explain/{function}.
 func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-	f, ok := o.api.FindFunctionOrRefuse(w, info)
+	f, ok := o.api.FindFunctionOrRefuse(w, r, info)
 	if !ok {
 		return
 	}
