@@ -32,8 +32,11 @@ func (r *serviceRouting) chooseEndpoints(
 		if isSilent(reports[name], now) {
 			isListening = isListed(edge)
 		}
+		if isListed(edge) {
+			edge.listedPorts[port] = true
+		}
 		// An edge's report that it has withdrawn its ports can arrive before the news of its pod's deletion.
-		mayHaveWithdrawn := edgePortOf(current) == port && !isSilent(reports[name], now)
+		mayHaveWithdrawn := edge.listedPorts[port] && edgePortOf(current) == port && !isSilent(reports[name], now)
 		switch {
 		case edge.address(family) == "":
 		case edge.isStopping && (isListed(edge) || mayHaveWithdrawn):

@@ -33,11 +33,16 @@ type edgePod struct {
 	adminPort      int
 	isReady        bool // false while it is stopping
 	isStopping     bool
+	listedPorts    map[int]bool // the ports whose slices list it, or once did
 }
 
 // putOwnPod stores one of SlimFaas's own pods if it is an edge. An edge is unready as soon as its deletion is
 // requested, which leaves EDGE_DRAIN_DELAY to update the slices while it still accepts connections.
 func (r *serviceRouting) putOwnPod(pod *corev1.Pod) {
+	listedPorts := map[int]bool{}
+	if previous, ok := r.edges[pod.Name]; ok && previous.uid == pod.UID {
+		listedPorts = previous.listedPorts
+	}
 	delete(r.edges, pod.Name)
 	if pod.Labels[componentLabel] != "edge" || !componentFromPod(pod).Alive {
 		return
@@ -45,7 +50,7 @@ func (r *serviceRouting) putOwnPod(pod *corev1.Pod) {
 	isStopping := pod.DeletionTimestamp != nil
 	r.edges[pod.Name] = edgePod{
 		name: pod.Name, nodeName: pod.Spec.NodeName, uid: pod.UID, addresses: pod.Status.PodIPs,
-		adminPort: adminPortOf(pod), isStopping: isStopping,
+		adminPort: adminPortOf(pod), isStopping: isStopping, listedPorts: listedPorts,
 		isReady: !isStopping && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 		}),

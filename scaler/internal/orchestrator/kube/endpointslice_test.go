@@ -264,6 +264,9 @@ func TestSliceListsOnlyReadyEdgesThatListen(t *testing.T) {
 	expect("when an edge has closed the port")
 	f.addEdge("b", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) })
 	expect("when its deletion is seen after that", "b")
+	f.addEdge("older", func(p *corev1.Pod) { p.DeletionTimestamp = new(metav1.Now()) })
+	f.report("older")
+	expect("when an edge terminates that has never had the port", "b")
 }
 
 func TestPortIsReusedOnlyAfterEveryEdgeHasClosedIt(t *testing.T) {
