@@ -164,6 +164,7 @@ func newOperator(t *testing.T) *operator {
 	if err != nil {
 		t.Fatal(err)
 	}
+	op.runShell("kubectl delete namespace slimfaas-system shop blog --ignore-not-found") // waits for an earlier cleanup
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, err := op.tryShell(`kubectl get pods,pvc,jobs -A; kubectl get events -A --field-selector type=Warning | tail -30
