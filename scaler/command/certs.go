@@ -53,6 +53,7 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	if len(args) == 3 && args[0] == "init" && args[1] == "--dir" {
 		return certs.InitDirs(args[2], time.Now(), os.Lchown, log)
 	}
+	kube.SetClientLogger(log)
 	driver, err := kube.New(kube.Options{
 		Kubeconfig: cfg.Cluster.Kubeconfig, OwnNamespace: cfg.Cluster.OwnNamespace, Log: log,
 	})

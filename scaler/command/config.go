@@ -132,6 +132,7 @@ func (c *config) setOrchestrator(options *app.Options) error {
 		options.Orchestrator = agentclient.New(agentclient.Options{Socket: socket, Token: c.agentToken, Log: options.Log})
 		return nil
 	}
+	kube.SetClientLogger(options.Log)
 	driver, err := kube.New(kube.Options{
 		Kubeconfig: c.Orchestrator.Kubeconfig, OwnNamespace: c.Orchestrator.OwnNamespace,
 		Namespaces: c.Orchestrator.Namespaces, ServicePorts: options.ServicePorts,

@@ -111,13 +111,20 @@ type Driver struct {
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
 
+var clientLoggerOnce sync.Once
+
+// SetClientLogger sends the messages of client-go to log. That logger is global and has no lock, so call this before
+// New. Only the first call has an effect.
+func SetClientLogger(log *slog.Logger) {
+	clientLoggerOnce.Do(func() { klog.SetSlogLogger(log.With("from", "client-go")) })
+}
+
 // New returns a Driver. It does not contact the API server.
 func New(options Options) (*Driver, error) {
 	log := options.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	klog.SetSlogLogger(log.With("from", "client-go"))
 	config, ownNamespace, err := loadConfig(options)
 	if err != nil {
 		return nil, err
