@@ -50,8 +50,9 @@ func EnsureHeadroom() (release func()) { return startTuner(boostedPercent) }
 // headroom exceeds both 32 MiB and Go's default only up to three times the part of the heap that has pointers.
 func EnsureHeadroomForBuffers() (release func()) { return startTuner(percentForBuffers) }
 
-// TrimWhenQuiet is like EnsureHeadroom, but leaves a busy program with Go's default headroom.
-func TrimWhenQuiet() (release func()) { return startTuner(func(uint64) int { return defaultPercent }) }
+// TrimWhenQuiet is like EnsureHeadroom, for a program that serves no calls and whose heap is mostly a cache. While it
+// is busy, it has Go's default headroom up to 32 MiB, and beyond that half of its live heap.
+func TrimWhenQuiet() (release func()) { return startTuner(percentForCache) }
 
 // Conserve trades CPU time for memory during the next five seconds, by lowering the headroom to 8 % or 16 MiB,
 // whichever is more. Call it whenever work is refused for lack of memory. It does nothing unless EnsureHeadroom or
@@ -117,7 +118,7 @@ func (g *gcTuner) adjustAndRearm() {
 // adjust sets the GC percentage for the current live heap. g.mu must be held.
 func (g *gcTuner) adjust() {
 	live := max(liveBytes(), 1)
-	g.isQuiet = g.isQuiet && allocatedBytes()-g.allocatedAtInterval < maxQuietBytes
+	g.isQuiet = g.isQuiet && allocatedBytes()-g.allocatedAtInterval < quietBytes()
 	switch {
 	case time.Now().Before(g.conserveUntil):
 		g.setPercent(int(min(max(conservePercent, conserveHeadroomBytes*defaultPercent/live), maxPercent)))
@@ -135,6 +136,10 @@ func boostedPercent(live uint64) int {
 
 func percentForBuffers(live uint64) int {
 	return gcPercentFor(live, min(maxBoostedHeadroomBytes, 3*readMetric("/gc/scan/heap:bytes")))
+}
+
+func percentForCache(live uint64) int {
+	return int(min(max(minHeadroomBytes*defaultPercent/live, defaultPercent/2), defaultPercent))
 }
 
 func (g *gcTuner) release() {

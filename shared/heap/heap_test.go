@@ -120,3 +120,11 @@ func TestGCPercentForLiveHeapSize(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeCacheGetsLessHeadroom(t *testing.T) {
+	for live, want := range map[uint64]int{1: 100, 32 << 20: 100, 40 << 20: 80, 64 << 20: 50, 1 << 30: 50} {
+		if got := percentForCache(live); got != want {
+			t.Errorf("percentForCache(%d) = %d, want %d", live, got, want)
+		}
+	}
+}

@@ -9,13 +9,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// A program is quiet after a quietInterval in which it allocated less than maxQuietBytes, and until it exceeds that.
+// A program is quiet after a quietInterval in which it allocated less than quietBytes, and until it exceeds that.
 // Collections are then rare even without extra headroom, so GOGC is at most quietPercent.
 const (
-	quietInterval = 15 * time.Second
-	maxQuietBytes = minHeadroomBytes / 4
+	quietInterval = 10 * time.Second
+	minQuietBytes = minHeadroomBytes / 4
 	quietPercent  = defaultPercent / 2
 )
+
+// quietBytes grows with the live heap, because periodic work allocates more in a larger installation.
+func quietBytes() uint64 { return min(max(liveBytes(), minQuietBytes), minHeadroomBytes) }
 
 // runTrimmer returns unused memory to the operating system whenever the program becomes quiet, until ctx is done.
 // Go's own scavenger would take minutes.
@@ -34,7 +37,7 @@ func (g *gcTuner) endInterval() (shouldTrim bool) {
 	defer g.mu.Unlock()
 	allocated := allocatedBytes()
 	wasQuiet := g.isQuiet
-	g.isQuiet = allocated-g.allocatedAtInterval < maxQuietBytes
+	g.isQuiet = allocated-g.allocatedAtInterval < quietBytes()
 	g.allocatedAtInterval = allocated
 	g.adjust()
 	// Collecting a large heap is expensive, so it has to be earned by as much allocation as in Go's own pacing.

@@ -30,15 +30,19 @@ func TestQuietProgramGivesHeadroomBack(t *testing.T) {
 			if goal, trims := heapGoal(), trimsWithin(1); goal < minHeadroomBytes*9/10 || trims != 0 {
 				t.Errorf("busy: a heap goal of %d, and %d trims", goal, trims)
 			}
-			if trims := trimsWithin(10); trims != 1 || heapGoal() > maxQuietBytes {
+			if trims := trimsWithin(10); trims != 1 || heapGoal() > minQuietBytes {
 				t.Errorf("quiet: a heap goal of %d, and %d trims", heapGoal(), trims)
 			}
 		}
 
-		largeHeap := make([]byte, minHeadroomBytes)
-		allocate(maxQuietBytes)
+		largeHeap := make([]byte, 2*minHeadroomBytes)
+		allocate(minQuietBytes)
 		trimsWithin(2)
-		allocate(maxQuietBytes)
+		allocate(2 * minQuietBytes)
+		if headroom := heapGoal() - liveBytes(); headroom > minHeadroomBytes*5/4 {
+			t.Errorf("periodic work raised the headroom of a large heap to %d", headroom)
+		}
+		allocate(minHeadroomBytes)
 		if trims := trimsWithin(10); trims != 0 {
 			t.Errorf("a small burst caused %d trims of a large heap", trims)
 		}
