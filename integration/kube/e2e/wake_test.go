@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -400,6 +401,7 @@ func TestWake(t *testing.T) {
 	if isFullRun() {
 		n = 30
 	}
+	t.Cleanup(func() { waitForPodsToExit(t, "wake") })
 	names, baselineNames := createSleepingFunctions(t, "wake", n), createBaselineDeployments(t, "direct", n)
 	o := newWakeObserver(t, "wake", "direct")
 	var wakes, direct []*wakeTimeline
@@ -418,6 +420,18 @@ func TestWake(t *testing.T) {
 		direct = append(direct, timeline)
 	}
 	o.checkLatencies(t, "wake", wakes, direct)
+}
+
+// waitForPodsToExit keeps the stopping pods of one test from slowing the measurements of the next.
+func waitForPodsToExit(t *testing.T, prefix string) {
+	t.Helper()
+	pattern := regexp.MustCompile(`pod/` + prefix + `\d+-`)
+	eventually(t, 2*time.Minute, "the pods have exited", func() error {
+		if pattern.MatchString(kubectl(t, "get", "pods", "-n", namespace, "-o", "name")) {
+			return errNotYet
+		}
+		return nil
+	})
 }
 
 // TestWakeWithoutALeader wakes functions in the seconds after the leading scaler was killed.
