@@ -154,12 +154,12 @@ func TestTimingManyJobs(t *testing.T) {
 		}
 	}
 	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runCount/time.Since(start).Seconds())
-	harness.Sleep(5 * time.Second) // let the garbage collectors run
+	harness.Sleep(22 * time.Second) // the nodes return their unused memory, as they did before the first reading
 	for i, name := range queues {
 		growthMiB := harness.ResidentMiB(t, c.PID(name)) - memoryMiBBefore[i]
-		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, growthMiB, runCount)
-		if growthMiB > 100 {
-			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, growthMiB, runCount)
+		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 70)", name, growthMiB, runCount)
+		if growthMiB > 70 {
+			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 70", name, growthMiB, runCount)
 		}
 	}
 	var listLatencies []time.Duration
