@@ -200,7 +200,12 @@ func (t *leaderTerm) decisionInputs(
 		}
 		st.wakeErr = wakeErrors[name]
 		st.unreachableReplicas = load.UnreachableReplicas
-		input := &decide.Function{
+		wasAsleep := st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0
+		input := st.decisionInput // reused, because new inputs would be half of the scaler's garbage
+		if input == nil {
+			input = new(decide.Function)
+		}
+		*input = decide.Function{
 			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.ConfigErrors) > 0, ExternallyManaged: fn.ExternallyManaged,
 			ManagedBy:          fn.ManagedBy,
 			ExternalAutoscaler: fn.ExternalAutoscaler,
@@ -229,12 +234,11 @@ func (t *leaderTerm) decisionInputs(
 		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck
 		input.WaitedForDependencies = len(st.decision.DepsBlockingStart) > 0
 		input.WasUndoingUserStop = st.decision.UndoesUserStop
-		input.WasAsleep = st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0
+		input.WasAsleep = wasAsleep
 		input.StartsWhenCalled = fn.StartsWhenCalled
 		input.ReadyFor = fn.ReadyFor
 		input.StopsByOrdinal = fn.Kind == "StatefulSet"
-		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
-			input.RequestedReplicas > 0 {
+		if input.StartedWhilePaused && wasAsleep && input.RequestedReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
 		}
 		switch {

@@ -168,7 +168,7 @@ func (ev *Evaluator) workCause(f *Function) reason {
 
 // propagateNeeds merges every function's need into those of its transitive dependencies.
 func (ev *Evaluator) propagateNeeds(functions []*Function) {
-	directNeeds := make(map[string]wakeNeed, len(functions))
+	directNeeds := map[string]wakeNeed{}
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) > 0 {
 			directNeeds[f.Name] = ev.needs[f.Name]
