@@ -63,11 +63,13 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if len(openPorts) == 0 || now.Sub(s.socketsChangedAt) < socketStabilityDelay {
 		return portChoice{}
 	}
-	probingTimedOut := now.Sub(s.socketsChangedAt) > s.probingTimeout(openPorts)
+	// On a busy machine, the timeout can pass before the first probe.
+	probingTimedOut := s.candidateIndex > 0 && now.Sub(s.socketsChangedAt) > s.probingTimeout(openPorts)
+	port := openPorts[s.candidateIndex%len(openPorts)]
 	if probingTimedOut {
-		s.candidateIndex = 0
+		port = openPorts[0]
 	}
-	socket, _ := ports.FindListenerOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
+	socket, _ := ports.FindListenerOnPort(port, ownSockets)
 	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
 }
 

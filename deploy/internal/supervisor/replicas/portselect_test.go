@@ -45,6 +45,7 @@ func TestSelectSocket(t *testing.T) {
 			3001, false},
 		{"neither port has responded", portSelector{envPort: 5010, candidateIndex: 1}, sockets(3000, 3001),
 			tcpFallbackDelay + 1, 3000, true},
+		{"no port has been probed yet", portSelector{envPort: 5010}, sockets(3000, 3001), tcpFallbackDelay + 1, 3000, false},
 		{"the health port is skipped", portSelector{envPort: 5010, healthPort: 3000}, sockets(3000, 3001),
 			socketStabilityDelay, 3001, true},
 		{"the health port is the only port", portSelector{envPort: 5010, healthPort: 3000}, sockets(3000),
