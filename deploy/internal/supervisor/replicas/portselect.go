@@ -63,8 +63,8 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if len(openPorts) == 0 || now.Sub(s.socketsChangedAt) < socketStabilityDelay {
 		return portChoice{}
 	}
-	// On a busy machine, the timeout can pass before the first probe.
-	probingTimedOut := s.candidateIndex > 0 && now.Sub(s.socketsChangedAt) > s.probingTimeout(openPorts)
+	// On a busy machine, the timeout can pass before each port has been probed.
+	probingTimedOut := s.candidateIndex >= len(openPorts) && now.Sub(s.socketsChangedAt) > s.probingTimeout(openPorts)
 	port := openPorts[s.candidateIndex%len(openPorts)]
 	if probingTimedOut {
 		port = openPorts[0]
