@@ -3,6 +3,7 @@
 package compose
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,8 +25,8 @@ type wakeTimeline struct {
 	serverTiming        string    // the response's Server-Timing header
 }
 
-// measureWake calls a sleeping function whose container is id.
-func (s *stack) measureWake(function, id string) (*wakeTimeline, error) {
+// measureWake calls a sleeping function whose container is id. checkCommand is its health check, or nil.
+func (s *stack) measureWake(function, id string, checkCommand []string) (*wakeTimeline, error) {
 	timeline, probeResult := &wakeTimeline{}, make(chan error, 1)
 	requested := s.socket.nextRequestTime(id)
 	go func() {
@@ -37,6 +38,10 @@ func (s *stack) measureWake(function, id string) (*wakeTimeline, error) {
 		}
 		var err error
 		timeline.probeSucceededAt, err = s.probeUntilHealthy(id)
+		if err == nil && checkCommand != nil { // it is ready only once the engine has run that command
+			err = s.execInContainer(id, checkCommand)
+			timeline.probeSucceededAt = time.Now()
+		}
 		probeResult <- err
 	}()
 	var sent, firstByteAt time.Time
@@ -87,6 +92,32 @@ func (s *stack) probeUntilHealthy(id string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("container %s never passed the probe", id)
 }
 
+// execInContainer runs a command until it exits. It uses the API, because the docker command would add its own start.
+func (s *stack) execInContainer(id string, command []string) error {
+	post := func(path string, request any) ([]byte, error) {
+		body, _ := json.Marshal(request)
+		resp, err := s.socket.engineClient.Post("http://docker"+path, "application/json", bytes.NewReader(body))
+		if err != nil {
+			return nil, err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode >= http.StatusBadRequest {
+			return nil, fmt.Errorf("POST %s returned %s", path, resp.Status)
+		}
+		return io.ReadAll(resp.Body)
+	}
+	body, err := post("/containers/"+id+"/exec", map[string]any{"Cmd": command, "AttachStdout": true})
+	if err != nil {
+		return err
+	}
+	var created struct{ ID string }
+	if err := json.Unmarshal(body, &created); err != nil {
+		return err
+	}
+	_, err = post("/exec/"+created.ID+"/start", struct{}{})
+	return err
+}
+
 // containerIP returns the container's address on the slimfaas network, or "" if it has none yet.
 func (s *stack) containerIP(id string) string {
 	resp, err := s.socket.engineClient.Get("http://docker/networks/slimfaas")
@@ -120,22 +151,22 @@ func reportLatency(t *testing.T, description string, latencies []time.Duration, 
 // asked to start the container, and from the container being healthy until the first response byte.
 func testWakeLatency(t *testing.T, s *stack) {
 	n := sizeForRun(6, 30)
+	checkCommand := []string{"/demo-function", "health", "http://localhost:8080/health"}
 	for _, scenario := range []struct {
-		name      string
-		editSpec  func(*containerSpec)
-		maxMedian time.Duration
+		name         string
+		editSpec     func(*containerSpec)
+		checkCommand []string
+		maxMedian    time.Duration
 	}{
-		{"stopped", nil, 0},
+		{"stopped", nil, nil, 0},
 		// As in the compose file of SlimFaas for .NET. The engine runs the first check only after one
 		// interval.
 		{"checked", func(c *containerSpec) {
-			c.Healthcheck = &healthCheck{
-				Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: 10 * time.Second,
-			}
-		}, 0},
+			c.Healthcheck = &healthCheck{Test: append([]string{"CMD"}, checkCommand...), Interval: 10 * time.Second}
+		}, checkCommand, 0},
 		{"paused", func(c *containerSpec) {
 			c.Labels["SlimFaas/SleepMode"], c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "pause", "2"
-		}, 40 * time.Millisecond},
+		}, nil, 40 * time.Millisecond},
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			names, ids := make([]string, n), make([]string, n)
@@ -161,7 +192,7 @@ func testWakeLatency(t *testing.T, s *stack) {
 			}
 			var startRequestDelays, responseDelays, coldStartTimes []time.Duration
 			for i, name := range names {
-				timeline, err := s.measureWake(name, ids[i])
+				timeline, err := s.measureWake(name, ids[i], scenario.checkCommand)
 				if err != nil {
 					t.Fatal(err)
 				}
