@@ -129,4 +129,7 @@ func TestSuggestedCommandsWorkInEveryDirectoryForWaitingRuns(t *testing.T) {
 		problem{"a call of", "explain crash@"},
 		problem{"a run of", "explain job/nightly@"},
 		problem{"A run of job", "explain job/late@"})...)
+	for _, c := range a.bySuffix {
+		wantSubstrings(t, c.runCLI("jobs", "late"), "No runs found")
+	}
 }

@@ -58,10 +58,11 @@ func problemManifest() string {
 		"  nightly: {command: 'cat who; false', backoffLimit: 0, annotations: {"+dueNow+"}]}}\n")
 }
 
-// suggestionPattern captures the verb, the name, its suffix and the flags of a command about the tests' manifests.
+// suggestionPattern captures the verb, the name, its suffix and the run ID or flags of a command about the tests'
+// manifests.
 var suggestionPattern = regexp.MustCompile(`slimfaas ([a-z-]+(?: ls| rm| purge| redrive)?) ((?:job/)?` +
 	`(?:api|billing|crash|failed|broken|slow|late|cron|busy|full|hang|styles|nightly|reset-db|mail|holder|waiter|drainer))` +
-	`(\.slimfaas|-2)?((?: --[a-z]+)*)`)
+	`(\.slimfaas|-2)?( [0-9a-f-]{36}|(?: --[a-z]+)*)`)
 
 // cleanupPattern matches the commands that delete what a function has left.
 var cleanupPattern = regexp.MustCompile(`^(calls rm|dead-letters purge) |--cancel`)
@@ -173,6 +174,9 @@ func (a adviceTest) follow(commands ...string) {
 			isUnknown := strings.Contains(output, `" not found`)
 			if isUnknown && i > 0 && strings.Contains(output, `"`+name+`"`) && cleanupPattern.MatchString(command) {
 				continue // the first run has removed all that was left of the function
+			}
+			if i > 0 && match[1] == "jobs rm" && !namesake.MatchString(output) {
+				continue // the first run has removed the job's run
 			}
 			if isUnknown || code > 1 || strings.Contains(output, "using ") || namesake.MatchString(output) {
 				a.Errorf("slimfaas %s in %s, meant for %s, exits with %d:\n%s", command, u.dir, meant.who, code, output)

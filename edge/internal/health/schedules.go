@@ -41,8 +41,8 @@ func scheduledRunRemedy(failure *wire.ScheduleFailure, suggest wire.Suggester) s
 		remedy := fmt.Sprintf("Remove the cause, and the run starts by itself. %s shows what it is waiting for.",
 			suggest.Command("explain", "job/"+name))
 		if failure.GetRun() != "" {
-			remedy += fmt.Sprintf(" If it still waits after you have changed the job, cancel it in the dashboard or with "+
-				"DELETE /job/%s/%s.", name, failure.GetRun())
+			remedy += fmt.Sprintf(" If it still waits after you have changed the job, cancel it with %s.",
+				suggest.Command("jobs rm", name, failure.GetRun()))
 		}
 		return remedy
 	}
