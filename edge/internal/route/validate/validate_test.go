@@ -135,13 +135,13 @@ func TestAddHeadersForCaches(t *testing.T) {
 	}
 }
 
-// FuzzCheck checks that every accepted request has a known route, an allowed method and a valid function
-// name.
+// FuzzCheck checks that every accepted request has a known route, an allowed method and a function name that is valid
+// in lower case. The names of workers are case-insensitive.
 func FuzzCheck(f *testing.F) {
 	for _, s := range [][4]string{
 		{"GET", "/function/fib/a?b", "Upgrade", "websocket"}, {"POST", "http://user@h/async-function/f", "Host", "x"},
 		{"CONNECT", "h:443", "", ""}, {"OPTIONS", "*", "", ""}, {"GET", "/function/%2e%2e/x", "Upgrade", "h2c"},
-		{"TRACE", "//", "X", "\x00"},
+		{"TRACE", "//", "X", "\x00"}, {"GET", "/function/Worker", "", ""},
 	} {
 		f.Add(s[0], s[1], s[2], s[3], "")
 	}
@@ -170,7 +170,7 @@ func FuzzCheck(f *testing.F) {
 		case strings.ContainsRune(target, 0):
 			t.Errorf("%q %q: a NUL", method, target)
 		case r.Family.CallsFunction() &&
-			(r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
+			(r.Name == "" || strings.Trim(strings.ToLower(r.Name), "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
 			t.Errorf("%q %q: a function named %q", method, target, r.Name)
 		case r.Query != query:
 			t.Errorf("%q %q: query %q", method, target, r.Query)
