@@ -70,17 +70,10 @@ func sampleCommands() []Command {
 	}
 }
 
-func TestAllCommandsRoundTrip(t *testing.T) {
-	t.Parallel()
-	want := Batch{NowUnixMs: 1_764_000_000_123, Commands: sampleCommands()}
-	entry, err := Encode(want)
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := Decode(entry)
-	if err != nil {
-		t.Fatal(err)
-	}
+// checkAndClearOffsets checks that the offsets in a decoded batch point into its entry. It then sets them to 0, because
+// they depend on the encoding.
+func checkAndClearOffsets(t *testing.T, got Batch, entry []byte) {
+	t.Helper()
 	for i, c := range got.Commands {
 		if a, ok := c.(Accept); ok {
 			if fromOffset := entry[a.PayloadOffset:]; a.PayloadOffset == 0 || !bytes.HasPrefix(fromOffset, a.Payload) {
@@ -97,6 +90,20 @@ func TestAllCommandsRoundTrip(t *testing.T) {
 			got.Commands[i] = k
 		}
 	}
+}
+
+func TestAllCommandsRoundTrip(t *testing.T) {
+	t.Parallel()
+	want := Batch{NowUnixMs: 1_764_000_000_123, Commands: sampleCommands()}
+	entry, err := Encode(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := Decode(entry)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkAndClearOffsets(t, got, entry)
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("got  %+v\nwant %+v", got, want)
 	}
@@ -223,20 +230,24 @@ func FuzzDecode(f *testing.F) {
 		}
 		f.Add(encoded[0])
 	}
+	f.Add([]byte("\r-0000000000000000\x010000\x0100000000000000000\xa8\x000000")) // a varint with a needless byte
 	f.Fuzz(func(t *testing.T, commands []byte) {
 		_, _ = Decode(commands)
 		if len(commands) == 0 {
 			return
 		}
-		b, err := Decode(AssembleEntry(5, [][]byte{commands})) // 5 is an arbitrary timestamp; the checksum is valid
+		original := AssembleEntry(5, [][]byte{commands}) // 5 is an arbitrary timestamp; the checksum is valid
+		b, err := Decode(original)
 		if err != nil {
 			return
 		}
+		checkAndClearOffsets(t, b, original)
 		entry, err := Encode(b)
 		if err != nil {
 			t.Fatal(err)
 		}
 		redecoded, err := Decode(entry)
+		checkAndClearOffsets(t, redecoded, entry)
 		if err != nil || !reflect.DeepEqual(redecoded, b) {
 			t.Fatalf("%v\n%+v\n%+v", err, redecoded, b)
 		}
