@@ -92,11 +92,12 @@ chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=rege
 	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(if $(RUN),./...,$(chaos_dirs:%=./%)) | $(results)
 slow: chaos_dirs := clients e2e openapi
 slow: chaos ## run the end-to-end tests at full size, including those that have no small size
+# By default, the fuzzer spends up to a minute on shrinking each new input, which is longer than FUZZTIME.
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \
 	  for t in $$(grep -oE "^func $${TARGET:-Fuzz}[A-Za-z0-9_]*" $$f | cut -c6-); do \
 	    echo "== $${f%%/*} $$t"; go test -run '^$$' -fuzz "^$$t$$" -fuzztime $${FUZZTIME:-20s} \
-	      $(if $(WORKERS),-parallel $(WORKERS)) ./$$(dirname $$f); \
+	      -fuzzminimizetime 100x $(if $(WORKERS),-parallel $(WORKERS)) ./$$(dirname $$f); \
 	  done; \
 	done
 apps: build ## test the applications of docs/examples on the local stack; RUN=regexp
