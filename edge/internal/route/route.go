@@ -454,8 +454,8 @@ func toOriginForm(target string) string {
 	if strings.HasPrefix(target, "/") {
 		return target
 	}
-	_, after, ok := strings.Cut(target, "://")
-	if !ok {
+	scheme, after, ok := strings.Cut(target, "://")
+	if !ok || strings.ContainsAny(scheme, "/?") {
 		return target
 	}
 	i := strings.IndexAny(after, "/?")

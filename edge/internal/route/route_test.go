@@ -43,6 +43,8 @@ func TestParse(t *testing.T) {
 		{"//", route.Unknown, "", "", ""},
 		{"/index.html", route.Unknown, "", "", ""},
 		{"http://other?x", route.Home, "", "", "x"},
+		{"a:b?next=http://other/function/fib", route.Unknown, "", "", ""},
+		{"a:/b/http://other/function/fib", route.Unknown, "", "", ""},
 		{"*", route.Unknown, "", "", ""},
 		{"", route.Unknown, "", "", ""},
 		{"host:443", route.Unknown, "", "", ""},
