@@ -83,10 +83,15 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 
 // StartAPIServer starts the API server, or restarts it after StopComponent, and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
+	featureGates := featureGatesFlag
+	if c.Prebuilt != "" && c.Kwok {
+		// With an etcd older than 3.4.31, streaming lists fail. kwok then sees pods only when it lists them again.
+		featureGates += ",WatchList=false"
+	}
 	if err := c.startComponent("apiserver", c.binaryPath("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
 		"--bind-address="+HostIP, "--advertise-address="+HostIP, "--secure-port=6443",
 		"--service-cluster-ip-range="+serviceCIDR,
-		featureGatesFlag, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
+		featureGates, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
 		"--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
 		"--tls-cert-file="+c.pkiPath("apiserver.crt"), "--tls-private-key-file="+c.pkiPath("apiserver.key"),
 		"--kubelet-client-certificate="+c.pkiPath("kubelet-client.crt"),
