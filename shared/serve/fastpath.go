@@ -41,9 +41,6 @@ type fastPath struct {
 	connGoroutines   sync.WaitGroup
 }
 
-// readBuffers pools the read buffers of fast path connections.
-var readBuffers = sync.Pool{New: func() any { b := make([]byte, FastPathBufferSize); return &b }}
-
 type acceptResult struct {
 	conn net.Conn
 	err  error
@@ -157,21 +154,16 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 // owns the connection.
 func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
 	remoteAddr := c.RemoteAddr().String()
-	bufferSharedWithHandler := false      // whether a handler has seen the buffer
-	pooled := readBuffers.Get().(*[]byte) // the pool holds only this type
-	defer func() {
-		if !bufferSharedWithHandler { // otherwise a handler may still hold a request body that points into it
-			readBuffers.Put(pooled)
-		}
-	}()
+	var buffer readBuffer
+	defer buffer.release()
 	var parser *http1.RequestParser // nil unless the last request's memory may be reused; see MarkDetachable
 	var w *http1.ResponseWriter     // likewise
-	for buffer := *pooled; ; {
-		n, err := c.stream().Read(buffer)
+	for {
+		input, err := buffer.readFrom(c.stream())
 		if err != nil {
 			return false
 		}
-		input := c.crlfSkipper.skip(buffer[:n])
+		input = c.crlfSkipper.skip(input)
 		if len(input) == 0 {
 			p.server.conns.setState(c, http.StateIdle) // only line ends arrived
 			continue
@@ -191,7 +183,11 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
 		}
 		r.RemoteAddr, r.TLS = remoteAddr, c.tlsState()
-		bufferSharedWithHandler, c.detachable = true, false
+		c.detachable = false
+		buffer.holdsBody = buffer.holdsBody || r.ContentLength > 0
+		if len(input) == 0 {
+			buffer.release() // the request may wait long for its function
+		}
 		c.crlfSkipper = crlfSkipperAfter(r.Method)
 		if !serveRequest(w, r, reqCtx, p.server.handle) {
 			return false

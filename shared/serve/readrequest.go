@@ -14,6 +14,34 @@ import (
 // Many clients write the header and the body separately, and a network delivers them in segments.
 const partialRequestTimeout = 50 * time.Millisecond
 
+// readBuffers pools the memory of readBuffer.
+var readBuffers = sync.Pool{New: func() any { return new([FastPathBufferSize]byte) }}
+
+// readBuffer is the read buffer of a fast path connection. The zero value borrows its memory at the first read.
+type readBuffer struct {
+	memory *[FastPathBufferSize]byte
+	// holdsBody is true once a handler was given a body that may point into memory. The handler may keep that body, so
+	// the memory must never go to another connection.
+	holdsBody bool
+}
+
+// readFrom reads once. The result is valid until the next read or release.
+func (b *readBuffer) readFrom(r io.Reader) ([]byte, error) {
+	if b.memory == nil {
+		b.memory = readBuffers.Get().(*[FastPathBufferSize]byte)
+	}
+	n, err := r.Read(b.memory[:])
+	return b.memory[:n], err
+}
+
+// release returns the memory to the pool, unless it holds a body.
+func (b *readBuffer) release() {
+	if b.memory != nil && !b.holdsBody {
+		readBuffers.Put(b.memory)
+		b.memory = nil
+	}
+}
+
 // largeBuffers pools the buffers for requests that exceed FastPathBufferSize. No handler ever sees one.
 var largeBuffers = sync.Pool{New: func() any { return new([MaxFastPathRequestBytes]byte) }}
 

@@ -1,8 +1,11 @@
 package serve
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"log/slog"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -94,4 +97,52 @@ func TestLargeBodyIsNotOverwrittenAfterItsHandler(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A connection returns its read buffer to the pool before a request without a body is served.
+func TestOtherConnectionsDoNotOverwriteAWaitingRequest(t *testing.T) {
+	t.Parallel()
+	arrived := make(chan struct{})
+	proceed := make(chan struct{})
+	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/wait" {
+			arrived <- struct{}{}
+			<-proceed
+		}
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s%s", r.URL.RawQuery, body)
+	})
+	s := New(Options{Handler: echo, Plain: true, Log: slog.New(slog.DiscardHandler)})
+	runServer(t, s, testkit.Deadline)
+	send := func(requests string) rawClient {
+		c, err := net.Dial("tcp", s.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		_ = c.SetDeadline(time.Now().Add(testkit.Deadline))
+		fmt.Fprint(c, requests)
+		return rawClient{t, c, bufio.NewReader(c)}
+	}
+	const get = "GET /wait?query HTTP/1.1\r\nHost: x\r\n\r\n"
+	for _, c := range []struct {
+		requests string
+		want     []string
+	}{
+		{get, []string{"query"}},
+		{rawPost("/wait", "body"), []string{"body"}},
+		{get + rawPost("/", "pipelined"), []string{"query", "pipelined"}},
+	} {
+		waiting := send(c.requests)
+		<-arrived
+		for range 20 {
+			send(getOfSize(FastPathBufferSize)).readBody()
+		}
+		proceed <- struct{}{}
+		for _, want := range c.want {
+			if got := waiting.readBody(); got != want {
+				t.Errorf("%q: got %q, want %q", c.requests, got, want)
+			}
+		}
+	}
 }

@@ -25,11 +25,11 @@ func (p *fastPath) awaitFirstByte(c *conn) (arrived bool) {
 
 // fillReadAhead reads from the socket until it can add something to c.readAhead.
 func (c *conn) fillReadAhead() error {
-	buffer := readBuffers.Get().(*[]byte) // the pool holds only this type
+	buffer := readBuffers.Get().(*[FastPathBufferSize]byte)
 	defer readBuffers.Put(buffer)
-	n, err := c.readSocket(*buffer)
+	n, err := c.readSocket(buffer[:])
 	c.bytesRead.Add(int64(n))
-	c.readAhead = append(c.readAhead, (*buffer)[:n]...)
+	c.readAhead = append(c.readAhead, buffer[:n]...)
 	return err
 }
 
