@@ -72,13 +72,16 @@ type replicaHint struct {
 	expiresAt time.Time
 }
 
+// emptySpec is the specification of every function until its first record is applied.
+var emptySpec function.Specification
+
 func newFunction(name string, s *Set) *Function {
 	f := &Function{
 		name: name, set: s, load: s.loads.Function(name), replicaStates: map[string]*replicaState{},
 		removedUntil: map[string]time.Time{},
 	}
 	record := &wire.FunctionRecord{Name: name}
-	f.snapshot.Store(&functionSnapshot{detailedRecord: record, record: record, spec: &function.Specification{}})
+	f.snapshot.Store(&functionSnapshot{detailedRecord: record, record: record, spec: &emptySpec})
 	return f
 }
 
