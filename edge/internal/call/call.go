@@ -114,6 +114,10 @@ func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
 // wait for the response header.
+//
+// It is not inlined, because its copy of spec would stay on the stack for as long as the call is open.
+//
+//go:noinline
 func callTimeout(spec *function.Specification) time.Duration {
 	if seconds := spec.Configuration.DefaultSync.HttpTimeout; seconds > 0 && spec.HasExplicitSyncTimeout() {
 		return time.Duration(seconds) * time.Second

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
@@ -71,7 +72,7 @@ func (f *Forwarder) dialReplica(
 	ctx context.Context, x *exchange,
 ) (conn upstream.Exchange, backlogFull bool, err error) {
 	if !x.lease.IsDialLimited() {
-		conn, err = f.transport.Open(ctx, x.lease.Address, x.reusePolicy)
+		conn, err = f.open(ctx, x)
 		return conn, err != nil && isDialTimeout(err), err
 	}
 	timeout := minBusyDialTimeout + rand.N(minBusyDialTimeout)
@@ -90,10 +91,24 @@ func (f *Forwarder) dialReplica(
 			shouldRedial <- false
 		}
 	}()
-	conn, err = f.transport.Open(dialCtx, x.lease.Address, x.reusePolicy)
+	conn, err = f.open(dialCtx, x)
 	cancel()
 	redial := <-shouldRedial
 	return conn, err != nil && (redial || isDialTimeout(err)), err
+}
+
+// open returns an idle or a new connection to the replica of x.
+func (f *Forwarder) open(ctx context.Context, x *exchange) (upstream.Exchange, error) {
+	if x.inbound == nil || upgradeProtocols(x.inbound) == "" {
+		return f.transport.Open(ctx, x.lease.Address, x.reusePolicy)
+	}
+	// A dial would double this goroutine's stack to 16 KiB, and a tunnel keeps that stack until it closes.
+	var conn upstream.Exchange
+	var err error
+	var dial sync.WaitGroup
+	dial.Go(func() { conn, err = f.transport.Open(ctx, x.lease.Address, x.reusePolicy) })
+	dial.Wait()
+	return conn, err
 }
 
 func isDialTimeout(err error) bool {
