@@ -350,10 +350,18 @@ func Encode(s Specification) []byte {
 // Decode parses the output of Encode, also that of another release. Unknown fields are ignored, and missing
 // ones get their default.
 func Decode(encoded []byte) (Specification, error) {
-	s := Default()
-	if err := json.Unmarshal(encoded, &s); err != nil {
-		return Default(), fmt.Errorf("decoding a specification: %w", err)
+	var s Specification
+	err := DecodeInto(&s, encoded)
+	return s, err
+}
+
+// DecodeInto is like Decode, but allocates no second specification for a caller that keeps a pointer.
+func DecodeInto(s *Specification, encoded []byte) error {
+	*s = Default()
+	if err := json.Unmarshal(encoded, s); err != nil {
+		*s = Default()
+		return fmt.Errorf("decoding a specification: %w", err)
 	}
 	s.Schedule = s.Schedule.withLocation()
-	return s, nil
+	return nil
 }

@@ -253,7 +253,7 @@ func (t *Table) setEntryLocked(name string, e *Entry) {
 func newEntry(r *wire.FunctionRecord) *Entry {
 	spec, err := function.Default(), error(nil)
 	if len(r.Specification) > 0 {
-		spec, err = function.Decode(r.Specification)
+		err = function.DecodeInto(&spec, r.Specification)
 	}
 	return &Entry{Record: r, Spec: &spec, Err: err}
 }

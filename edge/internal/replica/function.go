@@ -72,16 +72,15 @@ type replicaHint struct {
 	expiresAt time.Time
 }
 
-// emptySpec is the specification of every function until its first record is applied.
-var emptySpec function.Specification
+// emptySnapshot is the snapshot of every function until its first record is applied.
+var emptySnapshot = functionSnapshot{spec: &function.Specification{}}
 
 func newFunction(name string, s *Set) *Function {
 	f := &Function{
 		name: name, set: s, load: s.loads.Function(name), replicaStates: map[string]*replicaState{},
 		removedUntil: map[string]time.Time{},
 	}
-	record := &wire.FunctionRecord{Name: name}
-	f.snapshot.Store(&functionSnapshot{detailedRecord: record, record: record, spec: &emptySpec})
+	f.snapshot.Store(&emptySnapshot)
 	return f
 }
 
