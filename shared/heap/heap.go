@@ -131,7 +131,9 @@ func (g *gcTuner) adjust() {
 
 func boostedPercent(live uint64) int {
 	maxHeadroom := max(maxBoostedHeadroomBytes, readMetric("/gc/scan/total:bytes"))
-	return min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/live)+1)
+	// Go applies the percentage to the stacks too, which are large with thousands of open connections.
+	liveAndStacks := live + readMetric("/gc/scan/stack:bytes")
+	return min(gcPercentFor(live, maxBoostedHeadroomBytes), int(maxHeadroom*defaultPercent/liveAndStacks)+1)
 }
 
 func percentForBuffers(live uint64) int {

@@ -3,6 +3,7 @@ package heap
 import (
 	"runtime"
 	"runtime/metrics"
+	"sync"
 	"testing"
 	"time"
 
@@ -61,6 +62,32 @@ func TestOnlyPointersRaiseHeadroomOfLargeHeap(t *testing.T) {
 	pointers := make([]*byte, size/8)
 	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool { return live > size && goal > live*7/4 })
 	runtime.KeepAlive(pointers)
+}
+
+func TestStacksDoNotRaiseHeadroomBeyondItsCap(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer EnsureHeadroom()()
+	const size, frameBytes = maxBoostedHeadroomBytes / 2, 64 << 10
+	buffer := make([]byte, size)
+	var started, finished sync.WaitGroup
+	defer finished.Wait()
+	done := make(chan struct{})
+	defer close(done)
+	for range size / frameBytes {
+		started.Add(1)
+		finished.Go(func() {
+			var frame [frameBytes]byte
+			started.Done()
+			<-done
+			runtime.KeepAlive(&frame)
+		})
+	}
+	started.Wait()
+	waitForGoal(t, "the live heap plus maxBoostedHeadroom", func(goal, live uint64) bool {
+		hasScannedStacks := readMetric("/gc/scan/stack:bytes") > size
+		return hasScannedStacks && goal-live >= maxBoostedHeadroomBytes*8/10 && goal-live <= maxBoostedHeadroomBytes*12/10
+	})
+	runtime.KeepAlive(buffer)
 }
 
 func TestOnlyPointersRaiseHeadroomForBuffers(t *testing.T) {
