@@ -15,6 +15,9 @@ const (
 	quietInterval = 10 * time.Second
 	minQuietBytes = minHeadroomBytes / 4
 	quietPercent  = defaultPercent / 2
+
+	// firstInterval is shorter, so that a program without traffic soon returns the garbage from its start.
+	firstInterval = 2 * time.Second
 )
 
 // quietBytes grows with the live heap, because periodic work allocates more in a larger installation.
@@ -23,7 +26,8 @@ func quietBytes() uint64 { return min(max(liveBytes(), minQuietBytes), minHeadro
 // runTrimmer returns unused memory to the operating system whenever the program becomes quiet, until ctx is done.
 // Go's own scavenger would take minutes.
 func (g *gcTuner) runTrimmer(ctx context.Context) {
-	for notify.Sleep(ctx, time.Until(notify.AlignedDeadline(quietInterval))) {
+	for interval := firstInterval; notify.Sleep(ctx, time.Until(notify.AlignedDeadline(interval))); {
+		interval = quietInterval
 		if g.endInterval() {
 			runtime.GC() // the contents of a sync.Pool survive one collection
 			debug.FreeOSMemory()

@@ -49,3 +49,18 @@ func TestQuietProgramGivesHeadroomBack(t *testing.T) {
 		runtime.KeepAlive(largeHeap)
 	})
 }
+
+func TestIdleProgramIsTrimmedSoonAfterItsStart(t *testing.T) {
+	t.Setenv("GOGC", "")
+	synctest.Test(t, func(t *testing.T) {
+		runtime.KeepAlive(make([]byte, minQuietBytes)) // garbage from the start
+		runtime.GC()
+		defer EnsureHeadroom()()
+		before := readMetric("/gc/cycles/forced:gc-cycles")
+		time.Sleep(firstInterval)
+		synctest.Wait()
+		if readMetric("/gc/cycles/forced:gc-cycles") == before {
+			t.Error("the heap was not trimmed")
+		}
+	})
+}

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -480,12 +479,11 @@ func (a *App) serveAdmin(ctx context.Context) error {
 }
 
 // tuneHeap gives the garbage collector its headroom until ctx is done, but only after the function table has
-// been loaded. Otherwise an edge without traffic would keep all the garbage from loading it.
+// been loaded. Loading would otherwise fill the headroom with garbage, and make the edge count as busy.
 func (a *App) tuneHeap(ctx context.Context) {
 	if a.functionTable.WaitSynced(ctx) != nil {
 		return
 	}
-	debug.FreeOSMemory()
 	defer heap.EnsureHeadroom()()
 	<-ctx.Done()
 }
