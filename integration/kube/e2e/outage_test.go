@@ -39,8 +39,11 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	pid := componentPID(t, "apiserver")
 	ensureInstalled(t)
 	outageDuration := 15 * time.Second
+	recoveryRate := 50
 	if isFullRun() {
 		outageDuration = 5 * time.Minute
+		// Kubernetes may then mark all pods as not ready for up to a minute, and the edge holds 500 calls per caller.
+		recoveryRate = 8
 	}
 	applyManifest(t, functionManifest("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest",
 		"100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
@@ -57,6 +60,8 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	resume := func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
 	t.Cleanup(resume)
 	time.Sleep(outageDuration) // the outage itself
+	load.stopAndVerify(t, "outage of the API server", 0)
+	load = startLoad("warm", recoveryRate)
 	resume()
 	recoveryTime := make(chan time.Duration, 1)
 	outageEndedAt := time.Now()
@@ -84,7 +89,7 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	// outage.
 	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)",
 		outageDuration, (<-recoveryTime).Round(10*time.Millisecond))
-	load.stopAndVerify(t, "outage of the API server", 0)
+	load.stopAndVerify(t, "recovery of the API server", 0)
 	if desiredReplicas, _ := replicaCounts(t, "deployment", "warm"); desiredReplicas != 2 {
 		t.Errorf("warm has %d replicas", desiredReplicas)
 	}
