@@ -58,6 +58,8 @@ func TestMultiNodeDeadNode(t *testing.T) {
 		onePerWorker("app: frontend"), onePerWorker("app: backend"), onControlPlane)
 	d.routed = d.installApplication("shop", traefikURL, "{functions: true, routed: true, "+placement+"}")
 	d.waitForOutput("kubectl -n blog get pods -o name", "")
+	// The HorizontalPodAutoscaler adds the second edge up to 15 s after the installation.
+	d.waitForOutput(kubectlSystem+"get deployment slimfaas-edge -o jsonpath={.status.readyReplicas}", "2")
 	edge := d.edgeOn("node2", time.Minute)
 	d.timeColdStart(edge, 0) // pulls the image
 	usualColdStart := d.timeColdStart(edge, 1)
