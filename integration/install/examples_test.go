@@ -152,9 +152,9 @@ fn main() {
 		standaloneCommand: "cargo run", standaloneURL: "http://127.0.0.1:7878", wantBody: "Hello from Rust",
 	},
 	"hugo": {
-		requires: []string{"hugo"}, setupScript: "hugo new site --force .",
+		requires: []string{"hugo"}, setupScript: "hugo new site --force .; mv home.html layouts/index.html",
 		files: map[string]string{
-			"layouts/index.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`,
+			"home.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`,
 		},
 		standaloneCommand: "hugo server", standaloneURL: "http://localhost:1313", wantBody: "Hello from Hugo",
 		check: func(_ *testing.T, up *Up, _ string) { up.Get("/", `href="/about/"`) },
