@@ -138,7 +138,19 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 				connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "f", "x")}}))
 			_, readErr := client.GetCall(t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: newID()}))
 			_, demandErr := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{}))
-			for action, err := range map[string]error{"submit": submitErr, "read": readErr, "demand": demandErr} {
+			// A follower must not refuse anything itself, because the client would then take it for the leader.
+			_, refusedSubmitErr := client.Submit(t.Context(),
+				connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "", "x")}}))
+			followerAPI, _ := follower.Addr()
+			jobClient := wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+followerAPI.String(),
+				connect.WithInterceptors(bearerToken(c.tokens["edge"])))
+			_, refusedRunErr := jobClient.Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{
+				Changes: []*wire.JobChange{{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Job: "unknown"}}}},
+			}))
+			for action, err := range map[string]error{
+				"submit": submitErr, "read": readErr, "demand": demandErr,
+				"refused submit": refusedSubmitErr, "refused job run": refusedRunErr,
+			} {
 				var e *connect.Error
 				if !errors.As(err, &e) || e.Code() != connect.CodeUnavailable || len(e.Details()) != 1 {
 					t.Fatalf("%s: %v", action, err)

@@ -38,8 +38,7 @@ func (su *submission) addPutPart(p *wire.PutPart, opIndex int) {
 	}
 	// At the first level, a body is still read, because it may repeat a stored call. Beyond it, bodies would
 	// take the space that the queue needs to drain.
-	node := su.server.config.Node
-	if node.DiskStatus().Level >= disk.LevelTransferLeadership && node.IsLeader() && su.refuseIfDiskFull(id, opIndex, 1) {
+	if su.server.config.Node.DiskStatus().Level >= disk.LevelTransferLeadership && su.refuseIfDiskFull(id, opIndex, 1) {
 		return
 	}
 	part := raftcmd.PutPart{

@@ -57,14 +57,11 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 	return nil
 }
 
-// logFullReason returns why full disks keep the Raft log from growing, or "". It asks the node once per
-// batch. On a follower it returns "", so that the client is redirected whatever the state of the disk.
+// logFullReason returns why full disks keep the Raft log from growing, or "". It asks the node once per batch.
 func (su *submission) logFullReason() string {
 	if !su.isLogFullReasonCached {
 		su.isLogFullReasonCached = true
-		if reason := su.server.config.Node.LogFullReason(); reason != "" && su.server.config.Node.IsLeader() {
-			su.cachedLogFullReason = reason
-		}
+		su.cachedLogFullReason = su.server.config.Node.LogFullReason()
 	}
 	return su.cachedLogFullReason
 }

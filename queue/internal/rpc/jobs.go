@@ -37,6 +37,9 @@ func (s *Server) Change(
 				fmt.Errorf("role %s may not request %T", role, change.GetChange()))
 		}
 	}
+	if !s.config.Node.IsLeader() { // see Submit
+		return nil, s.NotLeader()
+	}
 	// An edge's changes are checked against the catalog, the job configurations that the scaler publishes.
 	if role == RoleEdge {
 		s.jobs.AwaitCatalog(ctx)

@@ -32,6 +32,11 @@ func (s *Server) Submit(
 	if err := authorizeOps(role, ops); err != nil {
 		return nil, err
 	}
+	// Clients take any results as coming from the leader. If a follower refused operations, for example because its
+	// own disk is full, they would keep sending to it.
+	if !s.config.Node.IsLeader() {
+		return nil, s.NotLeader()
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	batch := submission{
