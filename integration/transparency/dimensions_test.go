@@ -324,7 +324,7 @@ type scenario struct {
 
 // planned returns how long the scenario may take without a sign of progress.
 func (s scenario) planned() time.Duration {
-	return max(s.duration(), s.member.duration()) + s.delay + s.coldStart + s.hold
+	return max(s.duration(), s.member.duration()) + s.delay + s.coldStart + s.stop.delay() + s.hold
 }
 
 // pauseTime returns how much of the request's duration is spent waiting.

@@ -40,6 +40,14 @@ const (
 // leavesOneReplica reports whether one of two replicas stops.
 func (r stopReason) leavesOneReplica() bool { return r == forScaleIn || r == forAutoscaling }
 
+// delay returns how long SlimFaas may take before it begins the stop.
+func (r stopReason) delay() time.Duration {
+	if r == forAutoscaling {
+		return time.Minute // with few calls, the autoscaler first fills its longest window
+	}
+	return 0
+}
+
 const (
 	// outlastingSleep is longer than SCALER_IDLE_DRAIN_TIMEOUT, which must not limit a request.
 	outlastingSleep = 33 * time.Second
@@ -256,11 +264,7 @@ func (s scenario) rival() string { return s.function() + "-rival" }
 
 // awaitDrain returns when the scaler says that a replica drains, or when the exchanges have been ended.
 func (b *batch) awaitDrain(ctx context.Context, s scenario) error {
-	timeout := 2 * hangMargin
-	if s.stop == forAutoscaling {
-		timeout += time.Minute // with few calls, the autoscaler first fills its longest window
-	}
-	return cluster.Await(ctx, timeout, func() error {
+	return cluster.Await(ctx, 2*hangMargin+s.stop.delay(), func() error {
 		notify.Sleep(ctx, 500*time.Millisecond) // an explanation is costly
 		if b.openCount.Load() == 0 {
 			return nil
