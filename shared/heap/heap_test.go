@@ -30,6 +30,7 @@ func waitForGoal(t *testing.T, description string, isExpected func(goal, live ui
 func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	release := EnsureHeadroom()
+	runtime.KeepAlive(make([]byte, minQuietBytes)) // a quiet program would lose its headroom after firstInterval
 	hasMinHeadroom := func(goal, live uint64) bool {
 		return goal-live >= minHeadroomBytes*9/10 && goal-live <= minHeadroomBytes*11/10
 	}
