@@ -36,6 +36,7 @@ type dockerSocketProxy struct {
 	waiters     []requestWaiter
 	unreachable bool // all connections are dropped
 	conns       map[net.Conn]bool
+	startTimes  map[string]time.Duration // how long the engine took for its last start, by container ID
 }
 
 func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
@@ -54,6 +55,7 @@ func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
 		path:         filepath.Join(t.TempDir(), "engine.sock"),
 		engineClient: &http.Client{Transport: transport, Timeout: waitTimeout},
 		conns:        map[net.Conn]bool{},
+		startTimes:   map[string]time.Duration{},
 	}
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", s.path)
 	if err != nil {
@@ -76,10 +78,17 @@ func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
 		Handler: http.HandlerFunc(func(
 			w http.ResponseWriter, r *http.Request,
 		) {
+			containerID, action := path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path)
 			if r.Method == http.MethodPost {
-				s.notifyWaiters(path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path))
+				s.notifyWaiters(containerID, action)
 			}
+			requestedAt := time.Now()
 			proxy.ServeHTTP(w, r)
+			if action == "start" {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.startTimes[containerID] = time.Since(requestedAt)
+			}
 		}),
 	}
 	go func() { _ = server.Serve(listener) }()
@@ -125,6 +134,13 @@ func (s *dockerSocketProxy) nextRequestTime(containerID string, actions ...strin
 	w := requestWaiter{containerID: containerID, actions: actions, requestedAt: make(chan time.Time, 1)}
 	s.waiters = append(s.waiters, w)
 	return w.requestedAt
+}
+
+// startTime returns how long the engine took to start a container, or 0 if it has not yet responded.
+func (s *dockerSocketProxy) startTime(containerID string) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.startTimes[containerID]
 }
 
 func (s *dockerSocketProxy) notifyWaiters(containerID, action string) {
