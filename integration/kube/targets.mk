@@ -1,5 +1,6 @@
 # Tests on a real Kubernetes cluster. Included by the root Makefile.
-.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-edges e2e-kube-nodes e2e-kube-full
+.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-full
+.PHONY: e2e-kube-long e2e-kube-limits e2e-kube-helm e2e-kube-edges e2e-kube-nodes
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
 demo_as = -image $(1)=$(root)/bin/demo-function,PORT=$(2)
@@ -16,9 +17,10 @@ kube_cluster_flags = -kwok=$(KWOK) -prebuilt "$(KUBE_PREBUILT)" -logs 4000 -comp
 # The upgrade runs last, because the next test would have to replace all of our pods again.
 kube_e2e = $(root)/bin/kube-e2e.test $(short) -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
 kube_last := ^TestChangesUnderLoad
+kube_skipped := $(kube_last)
 KUBE_TESTS = $(root)/bin/kube-conformance.test -test.v \
     -test.run "$(or $(RUN),^TestConformance)" && \
-  $(if $(RUN),,$(kube_e2e) -test.skip $(kube_last) &&) $(kube_e2e) -test.run "$(or $(RUN),$(kube_last))"
+  $(if $(RUN),,$(kube_e2e) -test.skip "$(kube_skipped)" &&) $(kube_e2e) -test.run "$(or $(RUN),$(kube_last))"
 
 kube-packages: bin/kubecluster
 	@bin/kubecluster -missing >/dev/null
@@ -32,26 +34,36 @@ e2e-kube: kube-packages build kube-test-programs ## test the installation on a l
 	@cd integration/kube && GOWORK=off go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
 	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
+
+# Together the suites take three hours, so each has a cluster of its own, and CI runs each as a part.
+kube_suites = long $(if $(RUN),,limits) helm edges nodes
 e2e-kube-full: export SLIMFAAS_FULL := 1
-e2e-kube-full: KUBE_TIMEOUT := 3h
-e2e-kube-full: export HELM := $(CURDIR)/bin/helm
-e2e-kube-full: KUBE_TESTS += && cd ../helm && $(root)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
+e2e-kube-full: ## run all of the following at full size; RUN=regexp
+	@status=0; for suite in $(kube_suites); do $(MAKE) e2e-kube-$$suite || status=1; done; exit $$status
+e2e-kube-long e2e-kube-limits e2e-kube-helm: export SLIMFAAS_FULL := 1
+e2e-kube-long e2e-kube-limits e2e-kube-helm: KUBE_TIMEOUT := 3h
+# These tests miss their limits if anything else runs on the machine.
+kube_limits := ^Test(ManyFunctions|ScaleUpLatency|Wake|WithoutTheAPIServer)
+e2e-kube-long: kube_skipped := $(kube_last)|$(kube_limits)
 # The test that uses this edge needs one without function ports.
 EDGE_WITHOUT_PORTS := e8beddc9
-e2e-kube-full: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
+e2e-kube-long: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
 # TestJobsStayInTheirNamespace upgrades from this release.
 WITHOUT_JOB_NAMESPACES := 4274c7bb
-e2e-kube-full: export E2E_TAG_WITHOUT_JOB_NAMESPACES := $(WITHOUT_JOB_NAMESPACES)
-e2e-kube-full: KUBE_IMAGES += $(foreach p,edge queue scaler, \
+e2e-kube-long: export E2E_TAG_WITHOUT_JOB_NAMESPACES := $(WITHOUT_JOB_NAMESPACES)
+e2e-kube-long: KUBE_IMAGES += $(foreach p,edge queue scaler, \
   -image slimfaas/$(p):$(WITHOUT_JOB_NAMESPACES)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_JOB_NAMESPACES))/$(p))
 # TestEventsDoNotProlongDrain compares with this release.
 WITHOUT_DRAIN_EVENTS := 5a1969cd
-e2e-kube-full: export E2E_TAG_WITHOUT_DRAIN_EVENTS := $(WITHOUT_DRAIN_EVENTS)
-e2e-kube-full: KUBE_IMAGES += $(foreach p,edge queue scaler, \
+e2e-kube-long: export E2E_TAG_WITHOUT_DRAIN_EVENTS := $(WITHOUT_DRAIN_EVENTS)
+e2e-kube-long: KUBE_IMAGES += $(foreach p,edge queue scaler, \
   -image slimfaas/$(p):$(WITHOUT_DRAIN_EVENTS)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_DRAIN_EVENTS))/$(p))
-e2e-kube-full: bin/helm kube-last-release e2e-kube ## run e2e-kube at full size, and test the Helm chart
-	@$(MAKE) e2e-kube-edges
-	@$(MAKE) e2e-kube-nodes
+e2e-kube-long: kube-last-release e2e-kube ## run e2e-kube at full size, apart from the tests of e2e-kube-limits
+e2e-kube-limits: KUBE_TESTS = $(kube_e2e) -test.run "$(or $(RUN),$(kube_limits))"
+e2e-kube-limits: e2e-kube ## enforce the limits on latency and memory at full size, on a quiet machine
+e2e-kube-helm: export HELM := $(CURDIR)/bin/helm
+e2e-kube-helm: KUBE_TESTS = cd ../helm && $(root)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
+e2e-kube-helm: bin/helm e2e-kube ## install, upgrade and roll back the Helm chart (needs root); RUN=regexp
 e2e-kube-edges: override KWOK := false
 e2e-kube-edges: kube-packages build kube-test-programs ## scale the edges from one to four to one under load (needs root)
 	@cd integration && go build -o $(root)/bin/tally ./internal/tally && go test -c -o $(root)/bin/faults.test ./faults
