@@ -224,7 +224,13 @@ func testColdStartsAfterDriverCrash(t *testing.T, s *stack) {
 			n, prefix, testkit.Percentile(latencies, 50).Round(time.Millisecond), slices.Max(latencies).Round(time.Millisecond))
 		var slowest time.Duration
 		for i, id := range ids {
-			slowest = max(slowest, latencies[i]-s.socket.startTime(id))
+			eventually(t, "the engine has completed the start", func() error {
+				if s.socket.startDuration(id) == 0 {
+					return errNotYet
+				}
+				return nil
+			})
+			slowest = max(slowest, latencies[i]-s.socket.startDuration(id))
 		}
 		return slowest
 	}

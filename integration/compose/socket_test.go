@@ -32,11 +32,11 @@ type dockerSocketProxy struct {
 	path         string
 	engineClient *http.Client // talks to the engine directly, bypassing the proxy
 
-	mu          sync.Mutex
-	waiters     []requestWaiter
-	unreachable bool // all connections are dropped
-	conns       map[net.Conn]bool
-	startTimes  map[string]time.Duration // how long the engine took for its last start, by container ID
+	mu             sync.Mutex
+	waiters        []requestWaiter
+	unreachable    bool // all connections are dropped
+	conns          map[net.Conn]bool
+	startDurations map[string]time.Duration // by container ID
 }
 
 func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
@@ -52,10 +52,10 @@ func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
 		return (&net.Dialer{}).DialContext(ctx, "unix", engine)
 	}}
 	s := &dockerSocketProxy{
-		path:         filepath.Join(t.TempDir(), "engine.sock"),
-		engineClient: &http.Client{Transport: transport, Timeout: waitTimeout},
-		conns:        map[net.Conn]bool{},
-		startTimes:   map[string]time.Duration{},
+		path:           filepath.Join(t.TempDir(), "engine.sock"),
+		engineClient:   &http.Client{Transport: transport, Timeout: waitTimeout},
+		conns:          map[net.Conn]bool{},
+		startDurations: map[string]time.Duration{},
 	}
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", s.path)
 	if err != nil {
@@ -87,7 +87,7 @@ func newDockerSocketProxy(t *testing.T) *dockerSocketProxy {
 			if action == "start" {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				s.startTimes[containerID] = time.Since(requestedAt)
+				s.startDurations[containerID] = time.Since(requestedAt)
 			}
 		}),
 	}
@@ -136,11 +136,11 @@ func (s *dockerSocketProxy) nextRequestTime(containerID string, actions ...strin
 	return w.requestedAt
 }
 
-// startTime returns how long the engine took to start a container, or 0 if it has not yet responded.
-func (s *dockerSocketProxy) startTime(containerID string) time.Duration {
+// startDuration returns how long the engine took to start a container, or 0 if it has not yet responded.
+func (s *dockerSocketProxy) startDuration(containerID string) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.startTimes[containerID]
+	return s.startDurations[containerID]
 }
 
 func (s *dockerSocketProxy) notifyWaiters(containerID, action string) {
