@@ -35,14 +35,14 @@ e2e-kube: kube-packages build kube-test-programs ## test the installation on a l
 	@cd integration/kube/e2e && \
 	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
 
-# Together the suites take three hours, so each has a cluster of its own, and CI runs each as a part.
+# Together the suites take hours, so each has a cluster of its own, and CI runs each as a part.
 kube_suites = long $(if $(RUN),,limits) helm edges nodes
 e2e-kube-full: export SLIMFAAS_FULL := 1
-e2e-kube-full: ## run all of the following at full size; RUN=regexp
+e2e-kube-full: ## run all Kubernetes suites at full size (needs root); RUN=regexp
 	@status=0; for suite in $(kube_suites); do $(MAKE) e2e-kube-$$suite || status=1; done; exit $$status
 e2e-kube-long e2e-kube-limits e2e-kube-helm: export SLIMFAAS_FULL := 1
 e2e-kube-long e2e-kube-limits e2e-kube-helm: KUBE_TIMEOUT := 3h
-# These tests miss their limits if anything else runs on the machine.
+# These tests can miss their limits on a busy machine.
 kube_limits := ^Test(ManyFunctions|ScaleUpLatency|Wake|WithoutTheAPIServer)
 e2e-kube-long: kube_skipped := $(kube_last)|$(kube_limits)
 # The test that uses this edge needs one without function ports.
