@@ -308,8 +308,8 @@ func (o *wakeObserver) checkLatencies(t *testing.T, description string, wakes, b
 		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", description, measurement.name,
 			median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(measurement.durations),
 			measurement.medianLimit, measurement.p95Limit)
-		if isFullRun() && len(measurement.durations) <= 20 {
-			t.Logf("%s, %s, in response order: %v", description, measurement.name, measurement.durations)
+		if isFullRun() && len(measurement.durations) <= 21 {
+			t.Logf("%s, %s: %v", description, measurement.name, measurement.durations)
 		}
 		isTooSlow := median > measurement.medianLimit || (measurement.checkP95 && p95 > measurement.p95Limit)
 		if enforcesLimits() && measurement.checkMedian && isTooSlow {
@@ -445,12 +445,27 @@ func waitForPodsToExit(t *testing.T, prefix string) {
 func TestWakeWithoutALeader(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
-	n := 8
+	kills, wakesPerKill, spacing := 1, 8, 625*time.Millisecond
 	if isFullRun() {
-		n = 20
+		// The absolute limits need wakes that do not overlap. Only a few of those fit in before the Lease expires.
+		kills, wakesPerKill, spacing = 3, 7, wakeSpacing
 	}
-	names := createSleepingFunctions(t, "orphan", n)
+	names := createSleepingFunctions(t, "orphan", kills*wakesPerKill)
 	o := newWakeObserver(t, "orphan")
+	var wakes []*wakeTimeline
+	for batch := range slices.Chunk(names, wakesPerKill) {
+		waitForRollout(t, "deployment/slimfaas-scaler")
+		wakes = append(wakes, o.measureWakesAfterLeaderKill(t, batch, spacing)...)
+	}
+	o.checkLatencies(t, "without a leader", wakes, nil)
+}
+
+// measureWakesAfterLeaderKill kills the leading scaler, wakes the functions at intervals of spacing, and waits for the
+// next leader.
+func (o *wakeObserver) measureWakesAfterLeaderKill(
+	t *testing.T, names []string, spacing time.Duration,
+) []*wakeTimeline {
+	t.Helper()
 	old, err := leaseHolder(t)
 	if err != nil {
 		t.Fatal(err)
@@ -458,28 +473,20 @@ func TestWakeWithoutALeader(t *testing.T) {
 	pod, _, _ := strings.Cut(old, "_")
 	killPod(t, pod)
 	killedAt := time.Now()
-	var wakes []*wakeTimeline
-	var mu sync.Mutex
+	wakes := make([]*wakeTimeline, len(names))
+	errs := make([]error, len(names))
 	var calls sync.WaitGroup
 	for i, name := range names {
 		calls.Go(func() {
-			time.Sleep(time.Duration(i) * 5 * time.Second / time.Duration(n)) // spread over five seconds
-			timeline, err := o.measureWake(name)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			wakes = append(wakes, timeline)
+			time.Sleep(time.Duration(i) * spacing)
+			wakes[i], errs[i] = o.measureWake(name)
 		})
 	}
 	calls.Wait()
-	if t.Failed() {
+	if err := errors.Join(errs...); err != nil {
 		dumpDiagnostics(t)
-		return
+		t.Fatal(err)
 	}
-	o.checkLatencies(t, "without a leader", wakes, nil)
 	eventually(t, 40*time.Second, "another scaler leads", func() error {
 		currentHolder, err := leaseHolder(t)
 		if err == nil && currentHolder == old {
@@ -488,4 +495,5 @@ func TestWakeWithoutALeader(t *testing.T) {
 		return err
 	})
 	t.Logf("figure takeover: %v after the kill", time.Since(killedAt).Round(100*time.Millisecond))
+	return wakes
 }
