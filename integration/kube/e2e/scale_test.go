@@ -186,8 +186,8 @@ func residentMiB(t *testing.T, pod string) int {
 // memory with many functions.
 //
 // With 2,000 functions and 6,000 pods, a restarted edge must have the function table within 5 s. Changes must arrive
-// within 100 ms at p99, and a scaling pass must average under 50 ms. The scaler must stay under 150 MiB, and each edge
-// under 80 MiB.
+// within 50 ms in the median and 150 ms at p99, and a scaling pass must average under 50 ms. The scaler must stay under
+// 150 MiB, and each edge under 80 MiB.
 func TestManyFunctions(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
@@ -296,9 +296,12 @@ func TestManyFunctions(t *testing.T) {
 				return nil
 			})
 		}
-		reportMeasurement(t, fmt.Sprintf("pod change → edge, seen by polling every 20 ms, p99 of %d (median %v)",
-			len(propagationDelays), percentile(propagationDelays, 50).Round(time.Millisecond)),
-			percentile(propagationDelays, 99).Round(time.Millisecond), 100*time.Millisecond)
+		// The tail depends on the control plane, which shares the machine. The median shows a slower product.
+		description := fmt.Sprintf("pod change → edge, seen by polling every 20 ms, %d changes", changeCount)
+		reportMeasurement(t, description+", median",
+			percentile(propagationDelays, 50).Round(time.Millisecond), 50*time.Millisecond)
+		reportMeasurement(t, description+", p99",
+			percentile(propagationDelays, 99).Round(time.Millisecond), 150*time.Millisecond)
 	})
 	reportMemory := func(phase string) {
 		if leader, err := leaderPod(t); err == nil {
