@@ -34,7 +34,7 @@ func TestDashboardShowsPortsAndConnections(t *testing.T) {
 	page.waitFor("the list shows the connection", jsRowContains("db", "1 open TCP connection"))
 	page.waitFor("the list has the port instead of a link",
 		fmt.Sprintf("%s.querySelector('.url').innerText.trim() === '%d/tcp (exposed)'", jsRow("db"), port))
-	page.waitFor("db opens", jsRow("db")+".querySelector('a').click(), true")
+	page.waitFor("db opens", jsOpenRow("db"))
 	page.waitFor("the configuration has the port", jsPageContains(fmt.Sprintf("%d/tcp (exposed to 10.0.0.0/8)", port)))
 	page.waitFor("no HTTP call is offered", "!document.body.innerText.includes('slimfaas call')")
 	page.waitFor("nothing is about async calls", "!/async|backlog/i.test(document.querySelector('section').innerText)")
@@ -53,7 +53,7 @@ func TestDashboardOffersNoCallToUnreachableFunction(t *testing.T) {
 `, filepath.Join(cluster.Bin(), "demo-function")),
 	})
 	page := b.openDashboard(dashboardURL(c, 0))
-	page.waitFor("db opens", jsRow("db")+".querySelector('a').click(), true")
+	page.waitFor("db opens", jsOpenRow("db"))
 	page.waitFor("the form is offered", jsPageContains("Send async"))
 	page.waitFor("db becomes unreachable, and a call changes its row", `{
 		Object.defineProperty(Object.prototype, "Unreachable", { value: "no network" });

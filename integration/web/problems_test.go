@@ -47,7 +47,7 @@ func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
 		{"wrongport", "not on port", ".lead", "SlimFaas/Port"},
 	} {
 		page.waitFor("the list flags "+problem.function, jsRowContains(problem.function, problem.hint))
-		page.waitFor(problem.function+" opens", jsRow(problem.function)+".querySelector('a').click(), true")
+		page.waitFor(problem.function+" opens", jsOpenRow(problem.function))
 		page.waitFor("the cause is shown for "+problem.function, fmt.Sprintf(
 			"[...document.querySelectorAll('section[aria-label=%s] %s')].some((e) => e.innerText.includes(%s) && "+
 				"e.getBoundingClientRect().top - e.closest('.functions > tbody').getBoundingClientRect().top < "+
