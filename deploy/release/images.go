@@ -51,7 +51,8 @@ func (r *release) writeImages(context.Context) error {
 				return fmt.Errorf("%s for %s: %w", image, t, err)
 			}
 			descriptor := v1.Descriptor{Platform: &v1.Platform{OS: t.goos, Architecture: t.goarch}}
-			indexes[image] = mutate.AppendManifests(indexes[image], mutate.IndexAddendum{Add: built, Descriptor: descriptor})
+			entry := mutate.IndexAddendum{Add: plainImage{built}, Descriptor: descriptor}
+			indexes[image] = mutate.AppendManifests(indexes[image], entry)
 		}
 	}
 	var digests strings.Builder
@@ -64,6 +65,12 @@ func (r *release) writeImages(context.Context) error {
 	}
 	return r.writeText(digestsFile, digests.String())
 }
+
+// plainImage has no artifactType in an index. skopeo 1.9 drops that field when it copies an image to another registry,
+// and the copy then lacks the digest that our manifests name.
+type plainImage struct{ v1.Image }
+
+func (plainImage) ArtifactType() (string, error) { return "", nil }
 
 // prepareBuildContext adds the other files that deploy/Dockerfile copies to dir, which already holds the
 // executables of one target.

@@ -74,7 +74,14 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		image, err := remote.Image(ref, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: arch}))
+		index, err := remote.Get(ref, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: arch}))
+		if err != nil {
+			t.Fatalf("reading the index of %s: %v", reference, err)
+		}
+		if strings.Contains(string(index.Manifest), "artifactType") {
+			t.Errorf("the index of %s is %s, want no artifactType, which a copy can lose", reference, index.Manifest)
+		}
+		image, err := index.Image()
 		if err != nil {
 			t.Fatalf("pulling %s for %s: %v", reference, arch, err)
 		}
