@@ -7,7 +7,9 @@ updates:
         /integration/kube/helm, /integration/web]
     schedule: {interval: monthly}
     groups:
-      patches: {update-types: [patch]}
+      patches:
+        update-types: [patch]
+        exclude-patterns: [github.com/nats-io/nats-server/v2] # its patches can need a newer Go
     ignore:
       - dependency-name: github.com/slimfaas/slimfaas/* # make pins renews these
       - dependency-name: github.com/hashicorp/raft
