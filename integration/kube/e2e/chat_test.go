@@ -149,8 +149,7 @@ patches:
 	}
 	kubectl(t, "rollout", "status", "-n", namespace, "deployment/slimfaas-edge", "--timeout=300s")
 	chat := &chatInstallation{t: t, namespace: namespace}
-	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
-		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}")) {
+	for _, ip := range edgeIPs(t, namespace) {
 		chat.edgeAddrs = append(chat.edgeAddrs, ip+":5000")
 	}
 	chat.awaitReplicas(1)

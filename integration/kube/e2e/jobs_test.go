@@ -128,8 +128,7 @@ func TestJobsReportResults(t *testing.T) {
 
 	// A run may call private functions from its first attempt. Retries cover a busy node on which Kubernetes
 	// reports the pod's address late.
-	edgeIP := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
-		"jsonpath={.items[*].status.podIP}"))[0]
+	edgeIP := edgeIPs(t, namespace)[0]
 	callingRun := waitForJobState(t, operatorURL, "talks", startJob(t, "talks", `{"Args":["health","http://`+edgeIP+
 		`:5000/function/vault/hello/x"],"RestartPolicy":"OnFailure","BackoffLimit":5}`), "Succeeded")
 	t.Logf("figure job: a private function answers it at attempt %d", callingRun.Attempts)

@@ -133,11 +133,18 @@ func waitForReplicas(t *testing.T, function string, n int) {
 // edgeURLs returns the direct URL of each edge pod, bypassing the Service.
 func edgeURLs(t *testing.T) (urls []string) {
 	t.Helper()
-	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
-		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}")) {
+	for _, ip := range edgeIPs(t, namespace) {
 		urls = append(urls, "http://"+ip+":5000")
 	}
 	return urls
+}
+
+// edgeIPs returns the addresses of the edge pods that are not terminating. A rollout counts as complete while the old
+// pods still drain, and a connection to a deleted pod's address hangs until its timeout.
+func edgeIPs(t *testing.T, namespace string) []string {
+	t.Helper()
+	return strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+		`go-template={{range .items}}{{if not .metadata.deletionTimestamp}}{{or .status.podIP ""}} {{end}}{{end}}`))
 }
 
 // upgradedImage returns the image with the second tag that the local test cluster provides. An external

@@ -98,7 +98,7 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 		err := poll(30*time.Second, 100*time.Millisecond, func() error {
 			ip, _, _ := strings.Cut(mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l",
 				"app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o",
-				"jsonpath={.items[*].status.podIP}"), " ")
+				"go-template={{range .items}}{{if not .metadata.deletionTimestamp}}{{.status.podIP}} {{end}}{{end}}"), " ")
 			return callHello(client, "http://"+ip+":5000/function/hello/hello/x")
 		})
 		if err != nil {
