@@ -60,13 +60,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	for _, m := range c.members {
 		endpoints = append(endpoints, "https://"+m.APIAddress)
 	}
-	client := queueclient.New(queueclient.Options{
-		Endpoints: endpoints,
-		Token:     c.tokens["edge"],
-		Name:      "edge-0",
-		TLS:       clientTLS,
-	})
-	defer client.Close()
+	client := c.newEdgeClient(t, clientTLS, endpoints...)
 	// Enqueue an async call of function "f" with the payload "x".
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("enqueuing over TLS = %v, %v, want CODE_OK", r, err)
@@ -158,13 +152,8 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := queueclient.New(queueclient.Options{ // must follow a redirect to a node that is not in Endpoints
-		Endpoints: []string{"https://" + c.members[0].APIAddress},
-		Token:     c.tokens["edge"],
-		Name:      "edge-0",
-		TLS:       edgeCerts.Client(tlsconf.Names("queue")),
-	})
-	defer client.Close()
+	// The client must follow a redirect to a node that is not among its endpoints.
+	client := c.newEdgeClient(t, edgeCerts.Client(tlsconf.Names("queue")), "https://"+c.members[0].APIAddress)
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("enqueuing through a redirect to queue-2 = %v, %v, want CODE_OK", r, err)
 	}
@@ -172,4 +161,19 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	c.eventually("names of members only", func() bool {
 		return slices.Equal(c.nodes[0].memberNames(), []string{"queue-0"})
 	})
+}
+
+// newEdgeClient returns a client with an edge's token. Like the nodes, it tolerates stalls: on a busy machine, its
+// first handshakes can take longer than the default wait for a leader.
+func (c *cluster) newEdgeClient(t *testing.T, config *tls.Config, endpoints ...string) *queueclient.Client {
+	client := queueclient.New(queueclient.Options{
+		Endpoints:  endpoints,
+		Token:      c.tokens["edge"],
+		Name:       "edge-0",
+		TLS:        config,
+		LeaderWait: testkit.Deadline,
+		RPCTimeout: testkit.Deadline,
+	})
+	t.Cleanup(client.Close)
+	return client
 }
