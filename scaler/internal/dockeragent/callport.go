@@ -40,9 +40,8 @@ func (info *containerInfo) choosePort() {
 	if info.unreachable != "" {
 		return
 	}
-	spec, _ := function.Parse(info.functionName, info.labels)
-	info.port = spec.ContainerPort(info.exposedPorts)
-	info.isPortGuessed = info.port != spec.Port
+	info.port = info.spec.ContainerPort(info.exposedPorts)
+	info.isPortGuessed = info.port != info.spec.Port
 	if info.port == 0 {
 		info.addWarning(`it exposes no port, so it cannot be called; add to its service: expose: ["8080"]`)
 	}
@@ -51,12 +50,6 @@ func (info *containerInfo) choosePort() {
 			"call it through SlimFaas and remove ports: from its service",
 			joinPorts(publishedPorts))
 	}
-}
-
-// portFromLabel returns SlimFaas/Port, or 0 if it is absent or invalid.
-func (info *containerInfo) portFromLabel() int {
-	spec, _ := function.Parse(info.functionName, info.labels)
-	return spec.Port
 }
 
 // joinPorts lists sorted ports, with three or more consecutive ones as a range.

@@ -49,6 +49,7 @@ type containerInfo struct {
 	namespace    string
 	image        string
 	labels       map[string]string
+	spec         function.Specification // parsed from labels
 	createdAt    time.Time
 
 	// addresses are those on all networks shared with the edges, while it is running or paused.
@@ -105,6 +106,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		inspected:    c,
 		image:        c.Config.Image,
 	}
+	info.spec, _ = function.Parse(info.functionName, labels)
 	info.state = plan.Container{
 		ID:               c.ID,
 		Name:             name,
@@ -196,7 +198,7 @@ func needsGracePeriod(c *container.InspectResponse) bool {
 // readHealth reads the engine's health status. It also finds out how to detect
 // readiness before the engine's first check, which runs only after a full interval.
 func (info *containerInfo) readHealth() {
-	spec, _ := function.Parse(info.functionName, info.labels)
+	spec := &info.spec
 	info.probeEarly = spec.ProbeEarly
 	if spec.Health != nil && !spec.Health.None && info.unreachable != "" {
 		info.addWarning("%s is ignored, because %s; give its service a healthcheck: instead",
@@ -319,6 +321,5 @@ func (info *containerInfo) instanceID() string {
 
 // idleTimeout returns the minimum time for which the function runs before it is put to sleep.
 func (info *containerInfo) idleTimeout() time.Duration {
-	spec, _ := function.Parse(info.functionName, info.labels)
-	return time.Duration(spec.TimeoutSecondBeforeSetReplicasMin) * time.Second
+	return time.Duration(info.spec.TimeoutSecondBeforeSetReplicasMin) * time.Second
 }

@@ -277,7 +277,9 @@ func (d *Driver) reconcile(w *workload) {
 		w.planner.HasPort = primary.port > 0 || len(primary.exposedPorts) > 0
 		w.planner.PausesToSleep = primary.pausesToSleep()
 		w.planner.UnclonableReason = primary.unclonableReason()
-		w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+		if w.hasClone() { // the hash is expensive, and only clones are compared with it
+			w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+		}
 	}
 	now := time.Now()
 	for id, info := range w.containers {

@@ -34,6 +34,12 @@ const (
 	pullTimeout           = 30 * time.Minute // allows for a large image on a slow link
 )
 
+const (
+	// maxIdleConnections is enough for the concurrent readings of one measurement of usage.
+	maxIdleConnections    = 32
+	idleConnectionTimeout = 30 * time.Second
+)
+
 // engine is a client for the parts of the Docker API that this package uses. It does not check ownership:
 // callers must modify only containers with SlimFaas labels.
 type engine struct {
@@ -46,7 +52,11 @@ type engine struct {
 // newEngine returns a client for the engine at host, which defaults to DOCKER_HOST and then to the standard
 // socket. It does not connect yet.
 func newEngine(host string) (*engine, error) {
-	e := &engine{options: []client.Opt{client.FromEnv}}
+	e := &engine{options: []client.Opt{
+		client.WithHTTPClient(newHTTPClient()),
+		client.WithHost(client.DefaultDockerHost), // sets the dialer of that client
+		client.FromEnv,
+	}}
 	e.options = append(e.options, client.WithHTTPResponseHook(func(response *http.Response) {
 		if strings.HasSuffix(response.Request.URL.Path, "/_ping") {
 			e.hasPodmanHeader.Store(response.Header.Get("Libpod-Api-Version") != "")
@@ -59,6 +69,18 @@ func newEngine(host string) (*engine, error) {
 		return nil, err
 	}
 	return e, nil
+}
+
+// newHTTPClient is like the Docker client's default, but keeps more idle connections than its two.
+func newHTTPClient() *http.Client {
+	transport := &http.Transport{
+		MaxIdleConns:        maxIdleConnections,
+		MaxIdleConnsPerHost: maxIdleConnections,
+		IdleConnTimeout:     idleConnectionTimeout,
+		Protocols:           &http.Protocols{},
+	}
+	transport.Protocols.SetHTTP1(true) // HTTP/2 would add a TLS configuration, which makes the client use https
+	return &http.Client{Transport: transport, CheckRedirect: client.CheckRedirect}
 }
 
 // resetClient replaces the API client. A client negotiates the API version only once, which is not enough if

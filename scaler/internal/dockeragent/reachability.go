@@ -29,7 +29,7 @@ func (info *containerInfo) findAddress(networks []string) {
 		info.unreachable = unreachableOwner
 	case !isAttached:
 		info.unreachable = unreachableOnNetworks
-	case info.borrowsNetwork() && info.portFromLabel() == 0:
+	case info.borrowsNetwork() && info.spec.Port == 0:
 		info.unreachable = unreachableWithoutPort
 	case info.state.Status == plan.Running:
 		info.address = firstOrEmpty(addresses)

@@ -83,6 +83,23 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 	return ids
 }
 
+// containerStats is the part of container.StatsResponse that the agent uses. It is much cheaper to decode.
+type containerStats struct {
+	Read time.Time `json:"read"`
+	CPU  struct {
+		Usage struct {
+			TotalNanoseconds uint64 `json:"total_usage"`
+		} `json:"cpu_usage"`
+	} `json:"cpu_stats"`
+	Memory struct {
+		Usage uint64 `json:"usage"`
+		Stats struct {
+			InactiveFileV1 uint64 `json:"total_inactive_file"`
+			InactiveFileV2 uint64 `json:"inactive_file"`
+		} `json:"stats"`
+	} `json:"memory_stats"`
+}
+
 // readStats returns a container's resource usage. Docker 20.10 takes up to a second to respond.
 func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, error) {
 	response, err := e.api().ContainerStats(ctx, id, client.ContainerStatsOptions{})
@@ -90,22 +107,24 @@ func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, er
 		return localapi.Reading{}, fmt.Errorf("getting stats of container %s: %w", shortID(id), err)
 	}
 	defer response.Body.Close()
-	var stats container.StatsResponse
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxStatsBytes)).Decode(&stats); err != nil {
+	var stats containerStats
+	body := io.LimitReader(response.Body, maxStatsBytes)
+	if err := json.NewDecoder(body).Decode(&stats); err != nil {
 		return localapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", shortID(id), err)
 	}
+	_, _ = io.Copy(io.Discard, body) // the connection is reused only after the end of the body
 	return localapi.Reading{
 		At:        stats.Read,
-		Memory:    workingSetBytes(&stats.MemoryStats),
-		Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage), // cumulative CPU time
+		Memory:    stats.workingSetBytes(),
+		Processor: time.Duration(stats.CPU.Usage.TotalNanoseconds),
 	}, nil
 }
 
 // workingSetBytes returns the memory that `docker stats` shows, which excludes the inactive page cache.
 // cgroups v1 and v2 use different names for that cache.
-func workingSetBytes(m *container.MemoryStats) int64 {
-	if inactiveCacheBytes := cmp.Or(m.Stats["total_inactive_file"],
-		m.Stats["inactive_file"]); inactiveCacheBytes < m.Usage {
+func (s *containerStats) workingSetBytes() int64 {
+	m := &s.Memory
+	if inactiveCacheBytes := cmp.Or(m.Stats.InactiveFileV1, m.Stats.InactiveFileV2); inactiveCacheBytes < m.Usage {
 		return int64(m.Usage - inactiveCacheBytes)
 	}
 	return int64(m.Usage)

@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -15,7 +16,12 @@ func TestWorkingSetExcludesInactiveCache(t *testing.T) {
 	for want, stats := range map[int64]map[string]uint64{
 		60: {"total_inactive_file": 40, "inactive_file": 1}, 70: {"inactive_file": 30}, 100: {"inactive_file": 101},
 	} {
-		if got := workingSetBytes(&container.MemoryStats{Usage: 100, Stats: stats}); got != want {
+		response := container.StatsResponse{MemoryStats: container.MemoryStats{Usage: 100, Stats: stats}}
+		var decoded containerStats
+		if err := json.Unmarshal(must[[]byte](t)(json.Marshal(response)), &decoded); err != nil {
+			t.Fatal(err)
+		}
+		if got := decoded.workingSetBytes(); got != want {
 			t.Errorf("100 bytes with %v: %d, expected %d", stats, got, want)
 		}
 	}
