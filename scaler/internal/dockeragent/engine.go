@@ -1,11 +1,13 @@
 package dockeragent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +37,7 @@ const (
 )
 
 const (
-	// maxIdleConnections is enough for the concurrent readings of one measurement of usage.
+	// maxIdleConnections is enough for one measurement of usage (maxReadingsPerRound in package localapi).
 	maxIdleConnections    = 32
 	idleConnectionTimeout = 30 * time.Second
 )
@@ -52,11 +54,13 @@ type engine struct {
 // newEngine returns a client for the engine at host, which defaults to DOCKER_HOST and then to the standard
 // socket. It does not connect yet.
 func newEngine(host string) (*engine, error) {
-	e := &engine{options: []client.Opt{
-		client.WithHTTPClient(newHTTPClient()),
-		client.WithHost(client.DefaultDockerHost), // sets the dialer of that client
-		client.FromEnv,
-	}}
+	e := &engine{}
+	// A TCP address is often that of a socket proxy, whose limit of connections the idle ones could fill.
+	address := cmp.Or(host, os.Getenv(client.EnvOverrideHost), client.DefaultDockerHost)
+	if strings.HasPrefix(address, "unix://") {
+		e.options = []client.Opt{client.WithHTTPClient(newHTTPClient()), client.WithHost(address)}
+	}
+	e.options = append(e.options, client.FromEnv)
 	e.options = append(e.options, client.WithHTTPResponseHook(func(response *http.Response) {
 		if strings.HasSuffix(response.Request.URL.Path, "/_ping") {
 			e.hasPodmanHeader.Store(response.Header.Get("Libpod-Api-Version") != "")
@@ -71,7 +75,7 @@ func newEngine(host string) (*engine, error) {
 	return e, nil
 }
 
-// newHTTPClient is like the Docker client's default, but keeps more idle connections than its two.
+// newHTTPClient is like the Docker client's default, but keeps more than two idle connections.
 func newHTTPClient() *http.Client {
 	transport := &http.Transport{
 		MaxIdleConns:        maxIdleConnections,

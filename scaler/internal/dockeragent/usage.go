@@ -83,7 +83,7 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 	return ids
 }
 
-// containerStats is the part of container.StatsResponse that the agent uses. It is much cheaper to decode.
+// containerStats is the part of container.StatsResponse that the agent uses. Decoding all of it costs more.
 type containerStats struct {
 	Read time.Time `json:"read"`
 	CPU  struct {
