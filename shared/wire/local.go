@@ -76,6 +76,8 @@ type LocalWorkload struct {
 	NoScaleDown string `json:"noScaleDown,omitempty"`
 	// Busy describes work that keeps the function awake and that only the agent can see.
 	Busy string `json:"busy,omitempty"`
+	// NeededByDeployment says why a deployment needs the function to stay awake. Unlike Busy, it wakes no other function.
+	NeededByDeployment string `json:"neededByDeployment,omitempty"`
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.
 	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.

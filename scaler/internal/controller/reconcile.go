@@ -226,6 +226,7 @@ func (t *leaderTerm) decisionInputs(
 			ReplicaOverride:    t.queueState.overrides[name],
 			DeployedAt:         fn.DeployedAt,
 			BusyReason:         fn.BusyReason,
+			DeploymentReason:   fn.DeploymentReason,
 			SetupError:         cmp.Or(fn.SetupErrors...),
 			StayAwakeReason:    fn.StayAwakeReason,
 			BlockingReplica:    fn.BlockingReplica(now),

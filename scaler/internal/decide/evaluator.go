@@ -55,7 +55,26 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 	}
 	evaluator.shareNeeds(functions)
 	evaluator.propagateNeeds(functions)
+	evaluator.addDeploymentNeeds(functions)
 	return evaluator
+}
+
+// addDeploymentNeeds keeps the running functions awake that a deployment needs. It follows the sharing of needs,
+// because the migration of a database must not wake the database's wake group.
+func (ev *Evaluator) addDeploymentNeeds(functions []*Function) {
+	for _, f := range functions {
+		if f.DeploymentReason == "" || f.RequestedReplicas == 0 || f.Paused {
+			continue
+		}
+		if f.hasForcedOverride(ev.now) && !f.wasStartedAfterSleep() {
+			continue
+		}
+		if need := ev.needs[f.Name]; need.cause.code == "" {
+			need.cause = reason{function.CodeBusy, f.DeploymentReason}
+			need.lastActivityAt = ev.now
+			ev.needs[f.Name] = need
+		}
+	}
 }
 
 // ownNeed returns f's need without that of its dependents. Every kind of activity restarts f's idle timeout,
@@ -103,8 +122,7 @@ func (ev *Evaluator) wakeCause(f *Function) reason {
 	if cause := ev.workCause(f); cause.code != "" {
 		return cause
 	}
-	_, isPinned := f.activeOverride(ev.now)
-	if isForced := isPinned && f.ReplicaOverride.Force; f.BusyReason != "" && f.RequestedReplicas > 0 && !isForced {
+	if f.BusyReason != "" && f.RequestedReplicas > 0 && !f.hasForcedOverride(ev.now) {
 		return reason{function.CodeBusy, f.BusyReason}
 	}
 	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {

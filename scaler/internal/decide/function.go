@@ -73,6 +73,8 @@ type Function struct {
 	CallTimeout time.Duration
 	// BusyReason describes work in its replicas that the orchestrator reports, such as a `docker exec`, or is empty.
 	BusyReason string
+	// DeploymentReason says why a deployment, such as a migration, needs it to stay awake, or is empty.
+	DeploymentReason string
 	// StayAwakeReason is the orchestrator's reason why the idle timeout does not apply, or empty.
 	StayAwakeReason string
 	// BlockingReplica names an old replica that must exit before the function starts from zero, or is empty.
@@ -248,4 +250,16 @@ func (f *Function) activeOverride(now time.Time) (int, bool) {
 		n = min(n, max(*f.Spec.Scale.ReplicaMax, f.Spec.ReplicasMin))
 	}
 	return n, true
+}
+
+// hasForcedOverride reports whether an operator has set f's replica count with --force.
+func (f *Function) hasForcedOverride(now time.Time) bool {
+	_, isPinned := f.activeOverride(now)
+	return isPinned && f.ReplicaOverride.Force
+}
+
+// wasStartedAfterSleep reports whether f's override is that of `slimfaas sleep`, and f has been started since.
+func (f *Function) wasStartedAfterSleep() bool {
+	requestedAt := f.ReplicaOverride.SleepRequestedAt
+	return !requestedAt.IsZero() && f.DiscoveredOrStartedAt.After(requestedAt)
 }

@@ -73,6 +73,10 @@ func TestWakeGroup(t *testing.T) {
 			db.LastObservedActivityAt = noon
 			db.SharedActivity = &decide.SharedActivity{}
 		}, "db"},
+		"a deployment's need is not shared": {false, func(_, _, db fn) {
+			start(db)
+			db.DeploymentReason = "a migration is running"
+		}, "db"},
 		"a request beside a TCP port is shared": {false, func(_, _, db fn) {
 			start(db)
 			db.LastKnownActivityAt = noon

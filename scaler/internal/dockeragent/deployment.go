@@ -32,6 +32,9 @@ type deployProgress struct {
 	// isBeingDeployed means that it appeared beside an older container of its service, and only its deployer has
 	// started it.
 	isBeingDeployed bool
+	// abandonedAt is when a wait for Compose to start it for the first time ended. From then on, it keeps awake only
+	// the dependencies that a user starts later.
+	abandonedAt time.Time
 
 	pendingWake, wake agentStart // the agent's start that is in progress, and the one that began this run
 }
@@ -275,12 +278,18 @@ func (d *Driver) failedDeploymentWarnings(w *workload) []string {
 	return nil
 }
 
-// reconcileHeld reconciles the woken functions of a project whose containers may be left to Compose. The caller holds
-// d.mu.
-func (d *Driver) reconcileHeld(project string) {
+// reconcileDeployment reconciles the woken functions that a change of a service's container may affect: those whose
+// containers may be left to Compose, and those that a deployment may need. The caller holds d.mu.
+func (d *Driver) reconcileDeployment(changed *serviceContainer) {
+	chain := d.dependsOn.awaitedBy(changed.key()).all[1:]
 	for id, s := range d.services {
-		mayBeHeld := s.project == project && (s.isNew() || (s.isFromCompose1 && !s.progress.isRunning))
-		if w := d.workloadByContainer[id]; w != nil && mayBeHeld && w.planner.DesiredReplicas() > 0 {
+		w := d.workloadByContainer[id]
+		if s.project != changed.project || w == nil || w.planner.DesiredReplicas() == 0 {
+			continue
+		}
+		mayBeHeld := s.isNew() || (s.isFromCompose1 && !s.progress.isRunning)
+		mayBeNeeded := w.deploymentNeed.reason != "" || slices.Contains(chain, s.service)
+		if mayBeHeld || mayBeNeeded {
 			d.reconcile(w)
 		}
 	}

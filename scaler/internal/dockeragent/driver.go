@@ -126,6 +126,8 @@ type workload struct {
 	containers        map[string]*containerInfo // by container ID
 	readiness         map[string]*readiness     // by container ID
 	otherOpenPorts    []int                     // the latest result of scanOtherPorts, which outlasts a sleep
+	startedByUserAt   time.Time                 // when Compose or Docker last ended its sleep
+	deploymentNeed    deploymentNeed            // as of the last reconcile
 	reconcileTimer    *time.Timer
 	loggedDiagnostics string // problems and warnings last logged
 }
@@ -285,10 +287,15 @@ func (d *Driver) reconcile(w *workload) {
 	for id, info := range w.containers {
 		w.planner.SetHold(id, d.holdFor(now, info))
 	}
+	w.deploymentNeed = deploymentNeed{}
 	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
 		actions, nextPassAt := w.planner.NextActions(now)
 		for _, a := range actions {
 			d.startAction(w, a)
+		}
+		w.deploymentNeed = d.deploymentNeedFor(now, w)
+		if until := w.deploymentNeed.until; !until.IsZero() && (nextPassAt.IsZero() || until.Before(nextPassAt)) {
+			nextPassAt = until
 		}
 		if !nextPassAt.IsZero() {
 			w.reconcileTimer = time.AfterFunc(time.Until(nextPassAt), func() {

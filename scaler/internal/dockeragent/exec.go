@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// maxExecDuration is how long one `docker exec` or `docker compose run` keeps a function awake. It may be a
-// forgotten shell.
+// maxExecDuration is how long one `docker exec`, `docker compose run` or one-shot service keeps a function awake. It
+// may be a forgotten shell.
 const maxExecDuration = 6 * time.Hour
 
 // execSession is a command that runs in a function's container.

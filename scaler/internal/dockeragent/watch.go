@@ -314,7 +314,7 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 		}
 	}
 	if s := cmp.Or(d.services[id], previousService); s != nil && d.hasSynced {
-		d.reconcileHeld(s.project)
+		d.reconcileDeployment(s)
 	}
 	if d.hasSynced && (affectsFunctions || previousWorkload != d.workloadByContainer[id]) {
 		d.republishAll()
@@ -378,6 +378,9 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		return
 	}
 	if !info.state.IsClone {
+		if previousReplicas == 0 && w.planner.DesiredReplicas() > 0 {
+			w.startedByUserAt = time.Now()
+		}
 		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
 			old == nil || old.state.StartedAt.IsZero())
 	}

@@ -121,6 +121,8 @@ type Workload struct {
 	UnreachableReason string
 	// BusyReason describes work that only the driver can see and that keeps the workload awake, or is empty.
 	BusyReason string
+	// DeploymentReason says why a deployment needs the workload to stay awake, or is empty.
+	DeploymentReason string
 	// HasFrozenReplica means that a process sleeps in a paused container, which Replicas does not list. A request
 	// with ForceStop makes it a terminating replica.
 	HasFrozenReplica bool

@@ -257,6 +257,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		UnreachableReason:   src.Unreachable,
 		NoScaleDownReason:   src.NoScaleDown,
 		BusyReason:          src.Busy,
+		DeploymentReason:    src.NeededByDeployment,
 		SharesHostAddress:   src.SharesAddress,
 		StartsWhenCalled:    src.StartsWhenCalled,
 		ReadyFor:            src.ReadyFor,
