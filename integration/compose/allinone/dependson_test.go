@@ -5,6 +5,7 @@ package allinone
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -156,6 +157,13 @@ func TestFailedDependencyHoldsOnlyWhatComposeWouldHold(t *testing.T) {
 `)
 	p.compose("up", "--no-start")
 	awaitOutput(t, "explain web", "Depends on: crashing, sidecar", true)
+	// The scaler responds to explain. An edge that is just starting gets the function a moment later.
+	eventually(t, "the edge lists web", func() error {
+		if _, body, _ := sendRequest(t, http.MethodGet, "/status-functions"); !strings.Contains(body, `"web"`) {
+			return fmt.Errorf("it lists %s", body)
+		}
+		return nil
+	})
 	if err := helloCheck(t, "web")(); err != nil {
 		t.Fatalf("calling web: %v, want 200\nexplain web:\n%s", err, runEdgeCommand(t, "explain web"))
 	}
