@@ -26,3 +26,22 @@ func TestOnlyAServerStartsAgainAfterItHasExited(t *testing.T) {
 		}
 	}
 }
+
+// A starting agent gets the engine's events of up to a second before its first sync.
+func TestStopEventFromBeforeSyncDoesNotCancelWake(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t)
+	sim.function.HasPort = true
+	stoppedAt := sim.now
+	sim.containers["a"] = &Container{
+		ID:        "a",
+		Name:      "a",
+		Status:    Exited,
+		StartedAt: stoppedAt.Add(-time.Second),
+		ExitedAt:  stoppedAt,
+	}
+	sim.observe("a")
+	sim.advance(500 * time.Millisecond).scale(1)
+	sim.function.RecordStopEvent(sim.now, "a", stoppedAt)
+	sim.advance(time.Minute).expectReplicasAndActions(1, "start a")
+}

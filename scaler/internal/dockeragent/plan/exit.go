@@ -89,6 +89,9 @@ func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 	if ctr == nil || ctr.isStopping() || ctr.stopCause == CauseStoppedByAgent || at.Before(ctr.StartedAt) {
 		return
 	}
+	if ctr.stopCause == CausePresumedCompleted && ctr.shouldRun { // it was found stopped, so the wake came later
+		return
+	}
 	ctr.signaledAt = at
 	// These causes were only guesses, which the stop event corrects.
 	if ctr.stopCause == CauseCrash || ctr.stopCause == CauseCompleted || ctr.stopCause == CausePresumedCompleted {
