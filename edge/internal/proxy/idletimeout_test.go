@@ -27,16 +27,31 @@ func (p *testProxy) applySpec(spec *function.Specification) {
 }
 
 // postWithPauses sends a chunked body, pausing after each chunk. If pause is 0, it never ends the body.
-func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Duration) (status int, response string) {
+//
+// The first pause begins when the function reports the request on arrivals. If it began earlier, a slow edge would see
+// only a part of it, and take the body for one that trickles.
+func (p *testProxy) postWithPauses(
+	t *testing.T, arrivals <-chan struct{}, chunkCount int, pause time.Duration,
+) (status int, response string) {
 	t.Helper()
+	for len(arrivals) > 0 { // of a request that had no pause
+		<-arrivals
+	}
 	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	fmt.Fprint(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n")
-	for range chunkCount {
+	for i := range chunkCount {
 		fmt.Fprint(c, "1\r\nx\r\n")
+		if i == 0 && pause > 0 {
+			select {
+			case <-arrivals:
+			case <-time.After(testkit.Deadline):
+				t.Fatal("the function did not receive the request")
+			}
+		}
 		notify.Sleep(t.Context(), pause)
 	}
 	if pause > 0 { // otherwise stall until the edge responds
@@ -55,16 +70,20 @@ func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Dura
 func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
+	arrivals := make(chan struct{}, 16) // more than this test sends
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+		arrivals <- struct{}{}
+		_, _ = io.Copy(w, r.Body)
+	}))
 	edgetest.RetryAfterStall(t, time.Second, func(timeout time.Duration) error {
 		p.forwarder.CallerIdleTimeout = timeout
-		if status, body := p.postWithPauses(t, 3, timeout*7/10); status != 200 || body != "xxx" {
+		if status, body := p.postWithPauses(t, arrivals, 3, timeout*7/10); status != 200 || body != "xxx" {
 			return fmt.Errorf("pauses that are short enough: %d %s", status, body)
 		}
 		return nil
 	})
 	p.forwarder.CallerIdleTimeout = 100 * time.Millisecond
-	status, body := p.postWithPauses(t, 1, 0)
+	status, body := p.postWithPauses(t, arrivals, 1, 0)
 	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") ||
 		!strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
@@ -73,7 +92,7 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 		p.callTimeout = timeout // the header timeout must not count the caller's pauses
 		for _, idleTimeout := range []time.Duration{5 * timeout, function.NoTimeout} {
 			p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idleTimeout})
-			if status, body := p.postWithPauses(t, 1, timeout*3/2); status != 200 || body != "x" {
+			if status, body := p.postWithPauses(t, arrivals, 1, timeout*3/2); status != 200 || body != "x" {
 				return fmt.Errorf("a pause within the annotation's %v: %d %s", idleTimeout, status, body)
 			}
 		}
