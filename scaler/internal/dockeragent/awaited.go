@@ -3,6 +3,8 @@ package dockeragent
 import (
 	"slices"
 	"time"
+
+	"github.com/moby/moby/api/types/container"
 )
 
 // Compose starts a service's dependencies, and fails if one of them stops before the service has started. This file
@@ -28,7 +30,7 @@ func (d *Driver) deploymentNeedFor(now time.Time, w *workload) (need deploymentN
 		if s.project != w.project || s.oneOff != nil || d.dependsOn[s.key()].isEmpty() {
 			continue
 		}
-		if p := &s.progress; p.isRunning && s.isDirectClient && !p.isInCrashLoop && d.isOneShot(s) {
+		if p := &s.progress; s.isUp() && s.isDirectClient && !p.isInCrashLoop && d.isOneShot(s) {
 			if until := p.changedAt.Add(maxExecDuration); now.Before(until) && d.isInChainOf(s, w) {
 				return deploymentNeed{reason: "a one-shot service that depends on it is running", until: until}
 			}
@@ -59,12 +61,29 @@ func (d *Driver) nextStepDeadline(now time.Time, s *serviceContainer, w *workloa
 	case hasJustCompleted && d.hasWaitingDependent(s):
 		return afterCompletion
 	case mayBeHeld:
-		if until := d.composeHold(now, s).Until; now.Before(until) {
+		if until := d.composeHold(now, s).Until; now.Before(until) && !d.awaitsCrashLoop(s) {
 			return until
 		}
 		p.abandonedAt = now
 	}
 	return time.Time{}
+}
+
+// isUp reports whether s is running, or its restart policy is about to run it again.
+func (s *serviceContainer) isUp() bool {
+	return s.progress.isRunning || s.state == container.StateRestarting
+}
+
+// awaitsCrashLoop reports whether held waits for a one-shot service that keeps failing. Each of its restarts renews
+// the hold, which then has no end. The caller holds d.mu.
+func (d *Driver) awaitsCrashLoop(held *serviceContainer) bool {
+	oneShots := d.dependsOn.awaitedBy(held.key()).oneShots
+	for _, s := range d.services {
+		if s.project == held.project && s.isUp() && s.progress.isInCrashLoop && slices.Contains(oneShots, s.service) {
+			return true
+		}
+	}
+	return false
 }
 
 // isOneShot reports whether another service waits for s to complete. The caller holds d.mu.

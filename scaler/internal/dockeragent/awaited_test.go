@@ -52,6 +52,16 @@ func (p *deployment) stopDatabase() {
 	p.exit("db", 0)
 }
 
+// failAndAwaitRestart ends a service's run with an error, after which its restart policy applies.
+func (p *deployment) failAndAwaitRestart(service string) {
+	p.change(service, func(c *container.InspectResponse) {
+		c.State.Status = container.StateRestarting
+		c.State.ExitCode = 1
+		c.State.FinishedAt = engineTime()
+		c.RestartCount++
+	})
+}
+
 func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 	t.Parallel()
 	const mayStart, oneShotRuns = "Compose may be about to start", "a one-shot service"
@@ -95,6 +105,20 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		p.expectDatabaseNeeded(9*time.Second, mayStart)
 		p.start("seed", "")
 		p.exit("seed", 0)
+		p.expectDatabaseIdleAfter(deployGracePeriod)
+	})
+	simulateDeployment(t, "between the attempts of a migration", func(p *deployment) {
+		p.runDatabase()
+		p.create("migrate", "db"+awaitsHealth)
+		p.create("web", "migrate"+awaitsCompletion)
+		for range crashLoopRestarts - 1 {
+			p.start("migrate", "")
+			p.expectDatabaseNeeded(time.Minute, oneShotRuns)
+			p.failAndAwaitRestart("migrate")
+			p.expectDatabaseNeeded(time.Second, oneShotRuns)
+		}
+		p.start("migrate", "")
+		p.exit("migrate", 0)
 		p.expectDatabaseIdleAfter(deployGracePeriod)
 	})
 	simulateDeployment(t, "long after up --no-start", func(p *deployment) {
@@ -149,6 +173,19 @@ func TestDependenciesOfDeploymentSleepAgain(t *testing.T) {
 		p.start("web", "")
 		p.start("migrate", "")
 		p.change("migrate", func(c *container.InspectResponse) { c.RestartCount = crashLoopRestarts })
+		p.expectDatabaseIdleAfter(0)
+	})
+	simulateDeployment(t, "beside a crash loop whose restarts are too quick to see", func(p *deployment) {
+		deploy(p)
+		p.start("migrate", "")
+		p.change("migrate", func(c *container.InspectResponse) { c.RestartCount = crashLoopRestarts })
+		p.expectDatabaseIdleAfter(0)
+	})
+	simulateDeployment(t, "after a migration was stopped between attempts", func(p *deployment) {
+		deploy(p)
+		p.start("migrate", "")
+		p.failAndAwaitRestart("migrate")
+		p.exit("migrate", 1)
 		p.expectDatabaseIdleAfter(0)
 	})
 	simulateDeployment(t, "beside a service that is not a one-shot", func(p *deployment) {
