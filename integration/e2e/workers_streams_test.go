@@ -68,9 +68,9 @@ func (w streamWorkers) newWorker(
 func (w streamWorkers) publish(path string, header http.Header, body []byte) (messageID string) {
 	w.T.Helper()
 	var published streams.Published
-	status, response, err := w.Cluster.Do(1, http.MethodPost, "/publish-stream/"+path, header, body)
-	if err != nil || status != http.StatusAccepted || json.Unmarshal(response, &published) != nil {
-		w.T.Fatalf("publishing to %s: %d %s %v", path, status, response, err)
+	got := harness.DataClient{T: w.T, Cluster: w.Cluster, Edge: 1}.PublishUntilKnown(path, header, body)
+	if got.Status != http.StatusAccepted || json.Unmarshal([]byte(got.Body), &published) != nil {
+		w.T.Fatalf("publishing to %s: %v, want 202 with a message ID", path, got)
 	}
 	return published.MessageID
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -57,7 +58,11 @@ func (d DataClient) Do(methodAndPath, body string, headers ...string) DataRespon
 		name, value, _ := strings.Cut(line, ": ")
 		header.Add(name, value)
 	}
-	status, respHeader, respBody, err := d.Cluster.Send(d.Edge, method, "/data/"+path, header, []byte(body))
+	return d.send(method, "/data/"+path, header, []byte(body))
+}
+
+func (d DataClient) send(method, path string, header http.Header, body []byte) DataResponse {
+	status, respHeader, respBody, err := d.Cluster.Send(d.Edge, method, path, header, body)
 	if err != nil {
 		return DataResponse{Body: err.Error()}
 	}
@@ -89,6 +94,22 @@ func (d DataClient) DoUntilKnown(methodAndPath, body string, headers ...string) 
 	}
 	for attempt := 1; ; attempt++ {
 		if got := d.Do(methodAndPath, body, headers...); !d.shouldRetry(methodAndPath, got, attempt) {
+			return got
+		}
+	}
+}
+
+// PublishUntilKnown publishes a message to a stream, and repeats that as DoUntilKnown does. path is relative to
+// /publish-stream/.
+func (d DataClient) PublishUntilKnown(path string, header http.Header, body []byte) DataResponse {
+	sent := http.Header{}
+	if !testkit.EnforcesLimits() {
+		sent.Set("Idempotency-Key", rand.Text())
+	}
+	maps.Copy(sent, header)
+	for attempt := 1; ; attempt++ {
+		got := d.send(http.MethodPost, "/publish-stream/"+path, sent, body)
+		if !d.shouldRetry("publishing to "+path, got, attempt) {
 			return got
 		}
 	}
