@@ -58,7 +58,7 @@ func (s trial) observe(ctx context.Context) observation {
 			s.onPause()
 		}
 	}
-	outcomes := make([]string, s.crowdSize+1)
+	others := make([]observation, s.crowdSize)
 	member := s.member
 	member.Group = s.id
 	if s.overlaps() {
@@ -68,17 +68,23 @@ func (s trial) observe(ctx context.Context) observation {
 		member.Gate = r.Gate
 	}
 	if s.crowdSize > 0 && s.spacing == 0 {
-		r.Barrier = len(outcomes)
-		member.Barrier = len(outcomes)
+		r.Barrier = s.crowdSize + 1
+		member.Barrier = r.Barrier
 	}
-	members := s.startCrowd(c, member, outcomes[:s.crowdSize])
+	members := s.startCrowd(c, member, others)
 	seen := c.do(r)
 	members.Wait()
 	isShort := !strings.HasPrefix(seen["response body"], fmt.Sprint(r.Down.length(), " bytes"))
 	if s.stop != "" && isShort && seen.outcome() == "200 complete" {
 		seen["response end"] = "ended early"
 	}
-	outcomes[s.crowdSize] = seen.outcome()
+	outcomes := []string{seen.outcome()}
+	for _, o := range others {
+		outcomes = append(outcomes, o.outcome())
+		if seen[errorKey] == "" && o[errorKey] != "" {
+			seen[errorKey] = "in the crowd: " + o[errorKey]
+		}
+	}
 	slices.Sort(outcomes)
 	seen[outcomesKey] = strings.Join(slices.Compact(outcomes), ", ")
 	if s.protection != "" || seen["response end"] != "complete" {
@@ -96,8 +102,8 @@ func (s trial) observe(ctx context.Context) observation {
 	return seen
 }
 
-// startCrowd returns when a member has been sent for each of the outcomes.
-func (s trial) startCrowd(c *client, member request, outcomes []string) *sync.WaitGroup {
+// startCrowd returns when a member has been sent for each element of seen, which receives what that member sees.
+func (s trial) startCrowd(c *client, member request, seen []observation) *sync.WaitGroup {
 	maxConnecting := 64
 	if c.tls != nil {
 		maxConnecting = 4 // on a busy machine, a burst of handshakes would meet the edge's timeout
@@ -108,10 +114,10 @@ func (s trial) startCrowd(c *client, member request, outcomes []string) *sync.Wa
 		<-connecting
 	}
 	var members sync.WaitGroup
-	for i := range outcomes {
+	for i := range seen {
 		connecting <- struct{}{}
 		members.Go(func() {
-			outcomes[i] = c.do(member).outcome()
+			seen[i] = c.do(member)
 			s.watchdog.noteProgress()
 		})
 		if s.spacing > 0 {

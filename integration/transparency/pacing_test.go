@@ -25,13 +25,16 @@ type launcher struct {
 	t        *testing.T
 	running  sync.WaitGroup
 	starting chan struct{}
-	turns    map[string]*sync.Mutex // scenarios that share an edge of their own run in turn
+	// belowEnded has a channel for each edge with a lowered limit, which is closed after the scenario below that limit.
+	belowEnded map[string]chan struct{}
 }
 
 func newLauncher(t *testing.T) *launcher {
-	return &launcher{t: t, starting: make(chan struct{}, maxStarting), turns: map[string]*sync.Mutex{}}
+	return &launcher{t: t, starting: make(chan struct{}, maxStarting), belowEnded: map[string]chan struct{}{}}
 }
 
+// launch begins the scenarios of a batch. The two that share an edge with a lowered limit run in turn, and the one
+// below the limit runs first: the edge may still count the crowd of a scenario that has just ended.
 func (l *launcher) launch(b *batch) {
 	for _, s := range b.scenarios {
 		if s.edgeEnv == "" {
@@ -39,13 +42,16 @@ func (l *launcher) launch(b *batch) {
 			l.running.Go(func() { l.run(b, s) })
 			continue
 		}
-		if l.turns[s.edgeEnv] == nil {
-			l.turns[s.edgeEnv] = new(sync.Mutex)
+		if l.belowEnded[s.edgeEnv] == nil {
+			l.belowEnded[s.edgeEnv] = make(chan struct{})
 		}
-		turn := l.turns[s.edgeEnv]
+		belowEnded := l.belowEnded[s.edgeEnv]
 		l.running.Go(func() {
-			turn.Lock()
-			defer turn.Unlock()
+			if s.protection == "" {
+				defer close(belowEnded)
+			} else {
+				<-belowEnded
+			}
 			l.starting <- struct{}{}
 			l.run(b, s)
 		})
