@@ -32,10 +32,14 @@ unit-plain: build
 	@echo "testing the packages"
 	@$(call compile_tests,$(unit_packages))
 	@$(unit_test) $(unit_packages)
+# Go 1.26's race detector can crash when two timers of a synctest bubble fire at once (golang/go#78156). unit-plain runs
+# the same tests on the pinned Go, and integration-race checks the programs that it builds.
+unit_race_go = GOTOOLCHAIN=$(shell printf '%s\n' $(GOTOOLCHAIN) $(if $(race),go1.27.3) | sort -V | tail -n 1)
 unit-race: build bin/race/detector
+	@$(unit_race_go) .tools/check-go.sh
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
-	@$(race_build_env) $(call compile_tests,$(race) $(unit_packages))
-	@$(race_build_env) $(unit_test) $(race) $(unit_packages)
+	@$(unit_race_go) $(race_build_env) $(call compile_tests,$(race) $(unit_packages))
+	@$(unit_race_go) $(race_build_env) $(unit_test) $(race) $(unit_packages)
 
 # Other systems have one loopback address, no /proc and other tools, so they run only the packages of this list.
 portable_list := integration/portable/packages.txt
