@@ -47,7 +47,8 @@ func (s trial) observe(ctx context.Context) observation {
 	r := s.request
 	r.ID = s.id
 	r.Group = s.id
-	r.Up.onMessage = s.watchdog.noteProgress
+	r.Up.onProgress = s.watchdog.noteProgress
+	r.Down.onProgress = s.watchdog.noteProgress
 	r.onSent = func() {
 		s.watchdog.noteProgress()
 		s.onWaiting()
@@ -61,6 +62,7 @@ func (s trial) observe(ctx context.Context) observation {
 	others := make([]observation, s.crowdSize)
 	member := s.member
 	member.Group = s.id
+	member.Down.onProgress = s.watchdog.noteProgress
 	if s.overlaps() {
 		r.Gate = s.id + "-end"
 	}

@@ -84,7 +84,7 @@ func (s scenario) pauses() bool {
 }
 
 // A watchdog tells a scenario that hangs from one that is slow. A crowd that is served in turn can take minutes on a
-// busy machine, but its members keep ending.
+// busy machine, but its members keep ending. So can a large body, but its data keeps moving.
 type watchdog struct {
 	lastProgress atomic.Pointer[time.Time]
 }

@@ -57,7 +57,7 @@ type flow struct {
 	Trailer     int           `json:",omitzero"` // how much longer than usual the trailer is
 	Extension   int           `json:",omitzero"` // the size of an extension of each chunk
 	Blanks      bool          `json:",omitzero"` // between the size of each chunk and its extension
-	onMessage   func()        // if not nil, it is called before each message is sent
+	onProgress  func()        // if not nil, it is called before each message is sent, and after data is received
 	isGateOpen  func() bool   // nil if the flow has no gate
 }
 
@@ -96,8 +96,8 @@ func (f flow) send(ctx context.Context, w io.Writer) error {
 		if f.isGateOpen != nil {
 			f.awaitGate(ctx, i == f.Count-1)
 		}
-		if f.onMessage != nil {
-			f.onMessage()
+		if f.onProgress != nil {
+			f.onProgress()
 		}
 		if _, err := w.Write(content[i%256:][:f.Size]); err != nil {
 			return err
@@ -123,6 +123,15 @@ func (f flow) receive(ctx context.Context, r io.Reader, seen observation, side s
 	hash := crc32.NewIEEE()
 	if f.SlowRead > 0 {
 		r = throttled(ctx, r, f.SlowRead)
+	}
+	if source := r; f.onProgress != nil {
+		r = readerFunc(func(p []byte) (int, error) {
+			n, err := source.Read(p)
+			if n > 0 {
+				f.onProgress()
+			}
+			return n, err
+		})
 	}
 	size, err := io.CopyN(hash, r, 1)
 	firstByteAt := time.Now()
