@@ -32,8 +32,8 @@ include deploy/release/targets.mk .tools/site/targets.mk
 .PHONY: run build install test test-race test-long lint generate up down help help-all check-go FORCE
 run: build ## run the local stack in the foreground: MANIFEST=a.yaml[,b.yaml] STATE=dir
 	@IFS=, read -ra files <<<"$(MANIFEST)" && files=("$${files[@]/#\~/$$HOME}") && state="$(STATE)" && \
-	  exec env $(user_go_env) bin/local "$${files[@]/#/-f=}" --state "$${state/#\~/$$HOME}" \
-	  $(if $(filter-out $(demo),$(MANIFEST)),,> >(exec deploy/local/demo-commands.sh))
+	  exec env $(user_go_env) $(if $(filter-out $(demo),$(MANIFEST)),,deploy/local/demo.sh) \
+	  bin/local "$${files[@]/#/-f=}" --state "$${state/#\~/$$HOME}"
 build: programs ## build the slimfaas command and the server programs into bin/
 install: install-command ## install the slimfaas command into Go's bin directory, or into GOBIN
 tests := $(if $(filter Linux,$(shell uname -s)),unit-short smoke,unit-portable)

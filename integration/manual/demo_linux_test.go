@@ -22,14 +22,48 @@ var demoCommands = []struct {
 	{"The dashboard", []string{`^http://127.0.0.1:30031/\n`}},
 }
 
+// startDemo runs `make run` as a terminal does, in a process group of its own. It returns the output once the demo is
+// ready.
+func startDemo(t *testing.T, s *shell) string {
+	t.Helper()
+	s.run(t, `set -m; make -s -C ~/clone -o build run STATE="$HOME/my state" >~/demo.log 2>&1 & demo=$!; set +m`)
+	s.check(t, "make run", command{text: "grep -c 'slimfaas open$' ~/demo.log", want: "1"}, true)
+	output, _ := s.run(t, "cat ~/demo.log")
+	return output
+}
+
+// stopDemo runs kill with the given arguments, and checks that the demo ends without an error and leaves no process.
+func stopDemo(t *testing.T, s *shell, killArgs string) {
+	t.Helper()
+	before, _ := s.run(t, "cat ~/demo.log")
+	s.run(t, "kill "+killArgs+"; wait $demo")
+	after, _ := s.run(t, "cat ~/demo.log")
+	output := strings.TrimPrefix(after, before)
+	if !strings.Contains(output, "msg=stopped") {
+		t.Errorf("when make ended, the output was %q, want the demo to have stopped", output)
+	}
+	expected := regexp.MustCompile(`level=INFO|^make: .*(Interrupt|Terminated)`)
+	for line := range strings.Lines(output) {
+		if !expected.MatchString(line) {
+			t.Errorf("the stop printed %q, want no error or warning", line)
+		}
+	}
+	s.check(t, "make run", command{text: "echo /proc/[0-9]*", want: "/proc/1"}, true)
+}
+
+func TestDemoStopsWhenOnlyMakeIsTerminated(t *testing.T) {
+	harness.LimitedParallel(t)
+	s := startShell(t)
+	startDemo(t, s)
+	stopDemo(t, s, "-TERM $demo")
+}
+
 func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 	skipUnlessInstalled(t, []block{{text: "curl "}})
 	harness.LimitedParallel(t)
 	s := startShell(t)
 	waitFor := func(text, want string) { s.check(t, "make run", command{text: text, want: want}, true) }
-	s.run(t, "make -C ~/clone -o build run STATE=~/state >~/demo.log 2>&1 &")
-	waitFor("grep -c 'slimfaas open$' ~/demo.log", "1")
-	output, _ := s.run(t, "cat ~/demo.log")
+	output := startDemo(t, s)
 	printed := regexp.MustCompile(`(?m)^# (.*)\n(.*)`).FindAllStringSubmatch(output, -1)
 	if len(printed) != len(demoCommands) {
 		t.Fatalf("make run printed %d commands, want %d:\n%s", len(printed), len(demoCommands), output)
@@ -58,4 +92,6 @@ func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 
 	// The 404 is a refusal: an internal caller gets a response.
 	waitFor("curl http://127.0.0.1:30021/function/fibonacci4/hello/world", "Hello world")
+
+	stopDemo(t, s, "-INT -- -$demo") // Ctrl-C
 }

@@ -1,14 +1,11 @@
 #!/usr/bin/env bash
-# Copies the output of `make run`, and adds commands to try once the demo is ready.
-trap '' INT # Ctrl-C stops the demo, and this script ends with its output
+# Usage: demo.sh COMMAND...
+# Becomes the supervisor of `make run`, and adds commands to try to its output once the demo is ready.
+set -eu
 
-url=
-while IFS= read -r line; do
-  printf '%s\n' "$line"
-  case $line in
-  'ready '*) url=${line#ready } ;;
-  *'press Ctrl-C to stop')
-    cat <<EOF
+print_commands() {
+  local url=$1
+  cat <<EOF
 
 Paste these commands into another terminal.
 
@@ -31,6 +28,24 @@ curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibona
 SLIMFAAS_URL=$url $(printf %q "$PWD/bin/slimfaas") open
 
 EOF
-    ;;
-  esac
-done
+}
+
+copy_output() {
+  local line url=
+  while IFS= read -r line; do
+    printf '%s\n' "$line"
+    case $line in
+    'ready '*) url=${line#ready } ;;
+    *'press Ctrl-C to stop') print_commands "$url" ;;
+    esac
+  done
+}
+
+# The supervisor must be make's child, because make passes SIGTERM only to that. The reader must not be the
+# supervisor's child, because each would wait for the other to exit. So the reader starts in a subshell that exits.
+temp=$(mktemp -d)
+mkfifo "$temp/output"
+(copy_output <"$temp/output" &)
+exec >"$temp/output"
+rm -r "$temp"
+exec "$@"
