@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
-# Usage: demo.sh COMMAND...
+# Usage: demo.sh COMMAND... --state DIRECTORY
 # Becomes the supervisor of `make run`, and adds commands to try to its output once the demo is ready.
 set -eu
+state=${!#}
+[[ $state == /* ]] || state=$PWD/$state
 
 print_commands() {
-  local url=$1
+  local url=$1 slimfaas async_call
+  slimfaas="SLIMFAAS_URL=$url $(printf %q "$PWD/bin/slimfaas")"
+  async_call="curl -si -X POST $url/async-function/fibonacci1/fibonacci/30 | grep -Eom1 '[0-9a-f-]{36}' | xargs -I{} curl -s '$url/async-calls/{}?wait=60s'"
   cat <<EOF
 
 Paste these commands into another terminal.
@@ -13,7 +17,7 @@ Paste these commands into another terminal.
 curl -i $url/function/slow-start/hello/world
 
 # An async call gets 202 and an ID at once. The rest of the line waits for its outcome.
-curl -si -X POST $url/async-function/fibonacci1/fibonacci/30 | grep -Eom1 '[0-9a-f-]{36}' | xargs -I{} curl -s '$url/async-calls/{}?wait=60s'
+$async_call
 
 # An event goes to every ready replica of its two subscribers, as the response shows.
 curl -H 'Prefer: return=representation' -d hello $url/publish-event/fibo-public
@@ -24,8 +28,11 @@ curl -i -H 'Host: example.com' $url/function/fibonacci4/hello/world
 # A job runs a command. The rest of the line waits for its output.
 curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibonacci | cut -d '"' -f 4 | xargs -I{} curl -s '$url/job/fibonacci/{}?wait=60s'
 
+# Kill the queue's leader. The other two nodes elect a new one, and the next async call succeeds.
+kill -9 \$(cut -d ' ' -f 1 $(printf %q "$state")/pids/\$($slimfaas cluster | awk '/^queue leader/ {print \$3}').pid) && $async_call
+
 # The dashboard shows all of this as it happens. This opens it in your browser.
-SLIMFAAS_URL=$url $(printf %q "$PWD/bin/slimfaas") open
+$slimfaas open
 
 EOF
 }
@@ -40,6 +47,13 @@ copy_output() {
     esac
   done
 }
+
+# `slimfaas up` takes this port if it starts while the first one is in use.
+second_edge_port=30022
+if (: <>/dev/tcp/127.0.0.1/$second_edge_port) 2>/dev/null; then
+  echo "port $second_edge_port is in use, so the demo runs one edge instead of two"
+  set -- "$@" -f=deploy/local/one-edge.yaml
+fi
 
 # The supervisor must be make's child, because make passes SIGTERM only to that. The reader must not be the
 # supervisor's child, because each would wait for the other to exit. So the reader starts in a subshell that exits.

@@ -19,6 +19,7 @@ var demoCommands = []struct {
 	{"An event", []string{`"fibonacci3"[^}]*"Status":204`, `"fibonacci4"[^}]*"Status":204`}},
 	{"A private function", []string{`^HTTP/1.1 404`}},
 	{"A job", []string{`"State":"Succeeded"`, `fibonacci 30 is 832040`}},
+	{"Kill the queue's leader", []string{`"Function":"fibonacci1","State":"Succeeded"`}},
 	{"The dashboard", []string{`^http://127.0.0.1:30031/\n`}},
 }
 
@@ -58,6 +59,23 @@ func TestDemoStopsWhenOnlyMakeIsTerminated(t *testing.T) {
 	stopDemo(t, s, "-TERM $demo")
 }
 
+func TestDemoStartsBesideUpOnItsSecondPort(t *testing.T) {
+	skipUnlessInstalled(t, []block{{text: "curl "}})
+	harness.LimitedParallel(t)
+	s := startShell(t)
+	s.saveFile(t, "index.html", "shop")
+	s.saveFile(t, "slimfaas.local.yaml",
+		"schemaVersion: 1\ncluster: {nodes: 1, entrypointPort: 30022}\nfunctions: {shop: {command: slimfaas files .}}\n")
+	s.check(t, "slimfaas up", command{text: "slimfaas up -d"}, false)
+	startDemo(t, s)
+	for url, want := range map[string]string{
+		"http://127.0.0.1:30021/function/fibonacci3/hello/world": "Hello world",
+		"http://127.0.0.1:30022/function/shop/":                  "shop",
+	} {
+		s.check(t, "make run", command{text: "curl " + url, want: want}, false)
+	}
+}
+
 func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 	skipUnlessInstalled(t, []block{{text: "curl "}})
 	harness.LimitedParallel(t)
@@ -82,6 +100,11 @@ func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 				}
 			}
 		}
+	}
+	waitFor("curl http://127.0.0.1:30022/function/fibonacci3/hello/world", "Hello world")
+	waitFor(`ls ~/"my state"/pids | grep -c '^scaler-.\.pid$'`, "2")
+	if logged, found := s.run(t, `grep -r ERROR ~/demo.log ~/"my state"/logs`); found {
+		t.Errorf("a healthy first start logged errors, want none:\n%s", logged)
 	}
 	runAll("at once")
 
