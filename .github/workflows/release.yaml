@@ -5,12 +5,27 @@ on:
   push: {tags: ["v*"]}
 permissions: {contents: read}
 jobs:
+  # The release notes, the help texts and `go install` all use the address in the module path.
+  address:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with: {persist-credentials: false}
+      - name: Check that the module path names this repository
+        run: |
+          address=${GITHUB_SERVER_URL#https://}/$GITHUB_REPOSITORY
+          grep -qixF "module $address/deploy" deploy/go.mod || {
+            echo "::error::The module path is not $address. Change it first: docs/development/developing.md#make-a-release"
+            exit 1
+          }
   ci:
+    needs: address
     uses: ./.github/workflows/ci.yaml
     with: {only-linux: true}
   release:
     needs: ci
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions: {contents: write, packages: write, id-token: write, attestations: write}
     env:
@@ -43,6 +58,8 @@ jobs:
       - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
         if: ${{ !github.event.repository.private }}
         with: {subject-checksums: dist/images.txt}
-      - run: make publish-modules publish-files
+      - run: make publish-files
         env:
           GH_TOKEN: ${{ github.token }}
+      # This is last, because GitHub refuses these tags if a workflow has changed on the default branch meanwhile.
+      - run: make publish-modules
