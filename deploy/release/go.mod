@@ -11,7 +11,7 @@ require (
 	github.com/goreleaser/nfpm/v2 v2.48.0
 	github.com/moby/buildkit v0.35.2
 	golang.org/x/mod v0.42.0
-	sigs.k8s.io/kustomize/api v0.20.1 // later ones label volume claims otherwise than kubectl, and Kubernetes refuses to change those
+	sigs.k8s.io/kustomize/api v0.20.1
 	sigs.k8s.io/kustomize/kyaml v0.20.1
 )
 

@@ -102,7 +102,10 @@ spec:
   volumeClaimTemplates:
     - apiVersion: v1 # the API server adds these two, and Argo CD's server-side apply would see a difference
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata:
+        name: data
+        # Kubernetes refuses to change these, and only Kustomize before 5.8.2 adds them by itself.
+        labels: {app.kubernetes.io/name: slimfaas, app.kubernetes.io/part-of: slimfaas}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 10Gi}}
