@@ -3,6 +3,7 @@
 package allinone
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -26,7 +27,10 @@ func TestProgramsStartByHand(t *testing.T) {
 		trap 'status=$?; [ $status = 0 ] || tail *.log >&2; kill $(jobs -p); wait; exit $status' EXIT
 		` + strings.Join(docpage.Blocks(t, page, heading, "sh"), "") + awaitAsyncCall
 	got := runCommand(t, "", "bash", "-c", script, t.TempDir())
-	if !strings.HasSuffix(got, "Hello world") {
-		t.Errorf("the section's commands printed %q, want the function's response at the end", got)
+	if strings.Count(got, "Hello world") != 2 {
+		t.Errorf("the section's commands printed %q, want the function's response from each of two edges", got)
+	}
+	if !regexp.MustCompile(`(?m)^hello +(Ready|Starting)`).MatchString(got) {
+		t.Errorf("the section's commands printed %q, want a list in which hello is awake", got)
 	}
 }
