@@ -319,6 +319,10 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 		d.AwakeReason = need.cause.text
 		d.Reason += ", but " + d.AwakeReason
 	}
+	if d.Replicas == 0 && d.AwakeReason == "" {
+		d.Reason += "; the next call wakes it"
+		d.WhatWouldChangeIt = "wakes on the next call; " + d.WhatWouldChangeIt
+	}
 	return d
 }
 

@@ -40,7 +40,7 @@ func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi
 		return
 	}
 	var request scaleRequest
-	replicas, duration, err := request.parse(r, f, o.MaxReplicas)
+	replicas, duration, err := request.parse(r, f, o.MaxReplicas, o.api.Projects.Suggester())
 	if err != nil {
 		httpapi.Refuse(w, validate.Refusal{
 			Status: http.StatusBadRequest,
@@ -105,7 +105,7 @@ func (request *scaleRequest) marks(function string, duration time.Duration) (ops
 // parse reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
 // ReplicaMax.
 func (request *scaleRequest) parse(
-	r *http.Request, f *replica.Function, maxReplicas int,
+	r *http.Request, f *replica.Function, maxReplicas int, suggest wire.Suggester,
 ) (replicas int32, duration time.Duration, err error) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBodyBytes+1))
 	if err != nil || len(body) > maxScaleBodyBytes {
@@ -143,8 +143,8 @@ func (request *scaleRequest) parse(
 		maxReplicasText = strconv.Itoa(maxReplicas)
 	}
 	if *request.Replicas == 0 && minReplicas > 0 {
-		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, use POST "+
-			"/restart/%[1]s", f.Name(), minReplicas)
+		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, run %s",
+			f.Name(), minReplicas, suggest.Command("restart", f.Name()))
 	}
 	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
 		maxReplicas > 0 && requestedReplicas > maxReplicas {
