@@ -20,24 +20,26 @@ func TestPicturesOfTerminal(t *testing.T) {
 		t.Skip("SLIMFAAS_PICTURES is not set")
 	}
 	path := "PATH=" + cluster.Bin() + string(os.PathListSeparator) + os.Getenv("PATH")
-	c := cluster.Start(t, cluster.Options{
-		Functions: `  shop:
-    command: [demo-function]
-    environment: {START_DELAY_MS: "1500"}
-    annotations: {SlimFaas/Function: "true"}
-`,
-		Env: []string{path},
-	})
+	project, home := t.TempDir(), t.TempDir()
+	const manifest = `functions: {shop: {command: [demo-function], environment: {START_DELAY_MS: "1500"}}}`
+	if err := os.WriteFile(filepath.Join(project, "slimfaas.local.yaml"), []byte(manifest), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	run := func(line string) string {
 		process := exec.CommandContext(t.Context(), "bash", "-c", line)
-		process.Env = []string{path, "SLIMFAAS_URL=" + c.URL(0), "HOME=" + t.TempDir()}
+		process.Dir = project
+		process.Env = []string{path, "HOME=" + home}
 		output, err := process.Output()
 		if err != nil {
 			t.Fatalf("command %s failed: %v\n%s", line, err, output)
 		}
 		return string(output)
 	}
+	run("slimfaas up -d")
+	defer run("slimfaas down")
 	run("until slimfaas ls | grep Asleep; do slimfaas sleep shop; sleep 1; done")
+	run("until slimfaas ls | grep 'no recent calls'; do sleep 1; done")
+	url := strings.TrimSpace(run("slimfaas ls | grep -o 'http://[^ ]*'"))
 
 	p := startBrowser(t).newTab()
 	p.emulateDisplay(1040, 270, 1, "dark")
@@ -55,9 +57,12 @@ func TestPicturesOfTerminal(t *testing.T) {
 			clock = clock.Add(min(duration, time.Second))
 		}
 	}
+	// The first frame is all that a reader sees while the animation is paused.
+	show("$ ", "#7ad6a0", 0)
+	show("slimfaas ls\n", "#ffffff", 0)
+	show(run("slimfaas ls")+"\n", "inherit", 2*time.Second)
 	for _, step := range []struct{ line, comment string }{
-		{"slimfaas ls", ""},
-		{"curl " + c.URL(0) + "/function/shop/hello/world", "  # held while shop starts"},
+		{"curl " + url, "  # held while shop starts"},
 		{"slimfaas ls", ""},
 	} {
 		show("$ ", "#7ad6a0", 500*time.Millisecond)
