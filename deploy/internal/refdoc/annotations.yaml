@@ -523,12 +523,14 @@ sections:
           Starts one replica of a sleeping function when its pod template changes, so that you see a broken release before a
           caller does.
       - name: SlimFaas/Autoscaler
-        values: [slimfaas]
-        example: slimfaas
+        values: [external, slimfaas]
+        example: external
         platforms: Kubernetes
         description: >-
-          Lets SlimFaas scale the function although KEDA, or a HorizontalPodAutoscaler with `minReplicas: 0`, manages the workload.
-          Without it, SlimFaas only routes and queues calls for such a function.
+          With `external`, SlimFaas only routes and queues calls, and never sets the replica count. Use it
+          [with KEDA](../guides/autoscaling.md#keda). Beside a plain HorizontalPodAutoscaler, nothing then wakes the function.
+          Older scalers ignore this value. With `slimfaas`, SlimFaas scales to and from zero even if KEDA, or an HPA with
+          `minReplicas: 0`, does so too, and each can stop pods that the other needs.
       - name: SlimFaas/AllowVolumeDeletion
         type: boolean
         default: "false"

@@ -20,6 +20,7 @@ func TestNotesDoNotFailDoctor(t *testing.T) {
 		Processes: []Process{{Program: Scaler, Status: &wire.ProcessStatus{Notes: []*wire.StatusNote{
 			{Kind: wire.NoteKind_NOTE_KIND_UNKNOWN_DEPENDENCY, Job: "report"},
 			{Kind: wire.NoteKind_NOTE_KIND_GROUP_WAIT, Function: "llm"},
+			{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: "api"},
 			{Kind: 99},
 		}}}},
 	}
@@ -33,7 +34,8 @@ func TestNotesDoNotFailDoctor(t *testing.T) {
 		}
 	}
 	want := []string{
-		"unknown-dependency report", "group-wait llm", "removed-function old", "removed-job gone", "run-waiting slow",
+		"unknown-dependency report", "group-wait llm", "keda-conflict api",
+		"removed-function old", "removed-job gone", "run-waiting slow",
 	}
 	if !slices.Equal(notes, want) || !slices.Equal(problems, []string{"schedule present"}) {
 		t.Errorf("got the notes %q and the problems %q", notes, problems)

@@ -11,6 +11,7 @@ import (
 const (
 	UnknownDependency Kind = "unknown-dependency"
 	GroupWait         Kind = "group-wait"
+	KEDAConflict      Kind = "keda-conflict"
 )
 
 // describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
@@ -31,6 +32,12 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Text = name + " is waiting for its turn in an exclusive group."
 				note.Reason = "It waits for " + n.GetDetail() + "."
 				note.Remedy = "If that work never ends, close its client, or lower SCALER_DRAIN_TIMEOUT."
+			case wire.NoteKind_NOTE_KIND_KEDA_CONFLICT:
+				note.Kind = KEDAConflict
+				note.Text = "Both KEDA and SlimFaas scale " + name + "."
+				note.Reason = "Each can stop pods that the other needs, which cuts their calls."
+				note.Remedy = `Set SlimFaas/Autoscaler to "external", and let KEDA wake the function, ` +
+					"as in docs/guides/autoscaling.md#keda."
 			default:
 				continue
 			}

@@ -32,6 +32,9 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 	}
 	functions := a.workloads.Snapshot().Functions
 	for _, name := range slices.Sorted(maps.Keys(functions)) {
+		if functions[name].CompetesWithKEDA {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: name})
+		}
 		addUnknown(name, "", functions[name].Spec.DependsOn)
 	}
 	byJob := a.jobs.DependenciesByJob()

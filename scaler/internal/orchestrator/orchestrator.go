@@ -88,6 +88,8 @@ type Workload struct {
 	// and from 0.
 	ExternalAutoscaler    string
 	AutoscalerMinReplicas int
+	// CompetesWithKEDA means that SlimFaas has been told to scale a workload that KEDA scales too.
+	CompetesWithKEDA bool
 	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
 	NoScaleDownReason string

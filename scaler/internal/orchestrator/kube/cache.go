@@ -329,12 +329,6 @@ func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
 		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, containerStatus(p.lastReadyPod, target.container)))
 }
 
-// overridesAutoscaler reports whether SlimFaas/Autoscaler asks SlimFaas to scale o even though its autoscaler
-// can scale to 0 by itself.
-func overridesAutoscaler(o *workloadObject) bool {
-	return strings.EqualFold(o.annotations["SlimFaas/Autoscaler"], "slimfaas")
-}
-
 // buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.
 func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok bool) {
 	o := cluster.workloads[r]
@@ -369,17 +363,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	if o.replicas > 0 {
 		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}
-	if a := cluster.autoscalerByTarget[r]; a != nil {
-		w.ExternalAutoscaler = "HorizontalPodAutoscaler " + a.name
-		w.AutoscalerMinReplicas = a.minReplicas
-		if a.isManagedByKEDA && !overridesAutoscaler(o) {
-			w.ExternallyManaged, w.ManagedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
-		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
-			// Such an autoscaler stays active at 0, and would stop a function that a call has woken.
-			w.ExternallyManaged = true
-			w.ManagedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
-		}
-	}
+	applyAutoscaler(&w, o.autoscalerSetting(), cluster.autoscalerByTarget[r])
 	if dotnetName := cluster.dotnetSlimFaasByNamespace[r.namespace]; dotnetName != "" {
 		w.ExternallyManaged = true
 		w.ManagedBy = fmt.Sprintf(

@@ -78,7 +78,7 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 	d.sleepRecordsChanged.Send()
 	switch {
 	case o.generation < record.Generation: // the watch has not shown the scale to zero yet
-	case o.replicas > 0:
+	case o.replicas > 0, o.autoscalerSetting() == autoscalerExternal:
 		delete(d.sleepRecords, o.uid)
 	case o.generation > record.Generation+1:
 		// The spec changed at least twice while no scaler watched. Its user may have scaled it up and back to

@@ -186,6 +186,9 @@ func (cluster *clusterCache) scalingWarnings(o *workloadObject, services []*serv
 	if o.replicasOwnership.isSetInManifest && !mayBeIgnored {
 		warnings = append(warnings, function.ReplicasWarning)
 	}
+	if hpa := cluster.autoscalerByTarget[o.workloadRef]; hpa != nil && hpa.isManagedByKEDA {
+		return warnings // KEDA cannot be told to ignore the field, and kedaConflictWarning has the remedy
+	}
 	if warning := resetWarning(cluster.replicaChanges[o.workloadRef], time.Now()); warning != "" {
 		warnings = append(warnings, warning)
 	}
