@@ -85,6 +85,8 @@ func (c *Collector) functionHealthInput(
 		IsDraining:         len(f.DrainingReplicas()) > 0,
 		LongestDrain:       f.LongestDrain(),
 		WaitsForDependency: record.WaitsForDependency(),
+		IsScaledExternally: record.Code() == function.CodeScaledExternally,
+		CannotScaleDown:    record.GetNoScaleDown() != "",
 	}
 	if start := record.GetLastFailedStart().View(); input.StartTimedOut && start.Cause == function.CauseStartTimeout {
 		input.CrashMessage = start.Detail // which does not announce the next restart

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -109,7 +110,11 @@ func (d *Doctor) Diagnose(ctx context.Context, program string) []health.Check {
 		}
 		in.AmbiguousNames = append(in.AmbiguousNames, f.Record().GetAmbiguousNames()...)
 		if start := f.DetailedRecord().For(access.AnyOperator()).GetLastFailedStart(); start != nil {
-			in.FailedStarts = append(in.FailedStarts, health.FailedStart{Function: f.Name(), FailedStart: start.View()})
+			in.FailedStarts = append(in.FailedStarts, health.FailedStart{
+				Function:    f.Name(),
+				FailedStart: start.View(),
+				CannotWake:  f.PausedBy() != "" || f.Record().Code() == function.CodeScaledExternally,
+			})
 		}
 		if count := f.Record().GetWakeLoop(); count > 0 {
 			in.WakeLoops = append(in.WakeLoops, health.WakeLoop{Function: f.Name(), Count: count})

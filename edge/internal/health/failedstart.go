@@ -13,6 +13,7 @@ const StartFailed Kind = "start-failed"
 type FailedStart struct {
 	Function string
 	function.FailedStart
+	CannotWake bool // it is paused, or another controller scales it
 }
 
 // describeFailedStarts returns a note for each failed start, unless the function is reported as crashing.
@@ -27,13 +28,17 @@ func describeFailedStarts(in *Installation) (notes []Issue) {
 		if isCrashing[start.Function] {
 			continue
 		}
+		remedy := fmt.Sprintf("Fix the cause, and try again with %s.", in.Suggest.Command("wake", start.Function))
+		if start.CannotWake {
+			remedy = "Fix the cause before its next start."
+		}
 		notes = append(notes, Issue{
 			Kind:     StartFailed,
 			Severity: Note,
 			Function: start.Function,
 			Text:     fmt.Sprintf("The last start of %s failed (%s).", start.Function, start.Cause),
 			Reason:   formatDetail("Cause: ", start.Detail),
-			Remedy:   fmt.Sprintf("Fix the cause, and try again with %s.", in.Suggest.Command("wake", start.Function)),
+			Remedy:   remedy,
 		})
 	}
 	return notes

@@ -45,6 +45,10 @@ type Function struct {
 
 	RecentCalls RecentCalls
 
+	// A restart is refused if another controller sets the replica count, or if the function must not be scaled down.
+	IsScaledExternally bool
+	CannotScaleDown    bool
+
 	WaitsForDependency bool
 	// DependencyIsStarting means that the calls are meant to wait. A slow or crashing dependency has its own issue.
 	DependencyIsStarting bool
@@ -87,6 +91,13 @@ func (f *Function) startHint() string {
 
 // hangHint returns the remedy for a function whose calls do not end.
 func (f *Function) hangHint() string {
+	if f.IsScaledExternally && f.ReadySince.IsZero() {
+		return fmt.Sprintf("SlimFaas does not start this function. Run %s to see what does.", f.command("explain"))
+	}
+	if f.IsScaledExternally || f.CannotScaleDown {
+		return fmt.Sprintf("Run %s to see what is in progress. If the replicas hang, restart them where they run.",
+			f.command("explain"))
+	}
 	return fmt.Sprintf("Run %s to see what is in progress. If the replicas hang, replace them with %s, "+
 		"which aborts their calls.", f.command("explain"), f.command("restart", "--force"))
 }

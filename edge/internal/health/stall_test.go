@@ -65,3 +65,22 @@ func TestReservedReplicaIsNotReportedAsHanging(t *testing.T) {
 		t.Errorf("Remedy = %q, want no advice to restart", issue.Remedy)
 	}
 }
+
+func TestRestartIsAdvisedOnlyIfItWouldBeAccepted(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		function Function
+		want     string
+	}{
+		{Function{Name: "ordinary", ReadySince: secondsAgo(900)}, "slimfaas restart"},
+		{Function{Name: "asleep", IsScaledExternally: true}, "SlimFaas does not start"},
+		{Function{Name: "awake", IsScaledExternally: true, ReadySince: secondsAgo(900)}, "where they run"},
+		{Function{Name: "protected", CannotScaleDown: true, ReadySince: secondsAgo(900)}, "where they run"},
+	} {
+		c.function.PendingSince = secondsAgo(600)
+		issue, _ := checkStuckCalls(&c.function, now)
+		if !strings.Contains(issue.Remedy, c.want) {
+			t.Errorf("remedy for %s = %q, want one with %q", c.function.Name, issue.Remedy, c.want)
+		}
+	}
+}
