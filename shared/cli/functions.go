@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -183,7 +182,7 @@ below the table, each with the command to run next.`,
 				return PrintJSON(c.OutOrStdout(), entries)
 			}
 			e.addMissingSleepTimes(ctx, current)
-			err = current.print(c.OutOrStdout(), e.Suggest)
+			err = e.printOverview(c.OutOrStdout(), current)
 			if err == nil && hasProcessSection {
 				processes, _ := cs.platform.Processes(ctx)
 				fmt.Fprint(c.OutOrStdout(), processSection(processes))
@@ -192,6 +191,14 @@ below the table, each with the command to run next.`,
 		})
 	}
 	return c
+}
+
+// printOverview prints o, with remedies that select this installation.
+func (e *Edge) printOverview(out io.Writer, o *overview) error {
+	for i := range o.Issues {
+		o.Issues[i].Remedy = e.addSelection(o.Issues[i].Remedy)
+	}
+	return o.print(out, e.Suggest)
 }
 
 // displayState returns the state shown to users. The API reports a paused function as Asleep or Draining.
@@ -210,7 +217,7 @@ func (e *Edge) watchFunctions(ctx context.Context, c *cobra.Command, name string
 	out, lastState := c.OutOrStdout(), ""
 	render := func(w io.Writer, o *overview) error {
 		if !asJSON {
-			return o.print(w, e.Suggest)
+			return e.printOverview(w, o)
 		}
 		functions := []Function{}
 		for i := range o.Functions {
@@ -248,86 +255,4 @@ func (e *Edge) watchFunctions(ctx context.Context, c *cobra.Command, name string
 			return nil
 		}
 	}
-}
-
-func (cs commandSet) wakeCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "wake FUNCTION",
-		Short: "Wake a sleeping function",
-		Example: cs.examples(
-			"wake api",
-			"wake api --wait 30s  # wait until it is ready"),
-		ValidArgsFunction: cs.completeFunctionNames,
-		Args:              ArgsBetween(1, 1, cs.missingFunctionMessage()),
-	}
-	wait := durationFlag(c, "wait", 0, "wait up to this long for a ready replica (at most 1m)")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		if *wait < 0 || *wait > maxLongPoll {
-			return program.UsageErrorf("--wait must be at most %s", formatDuration(maxLongPoll))
-		}
-		return cs.withFunction(c, args, func(ctx context.Context, e *Edge) error {
-			path := "/wake-function/" + url.PathEscape(args[0])
-			message := " is waking up; " + e.Suggest.Command("ls", "") + " shows when it is ready"
-			if *wait > 0 {
-				path, message = path+"?wait="+wait.String(), " is ready"
-			}
-			ctx, cancel := context.WithTimeout(ctx, *wait+requestTimeout)
-			defer cancel()
-			indicator := startProgress(c, "Waking "+args[0])
-			err := e.doJSONNoTimeout(ctx, http.MethodPost, path, nil, nil)
-			indicator.Stop()
-			if isNotFound(err) {
-				return e.diagnoseFunctionNotFound(ctx, args[0])
-			}
-			if err == nil {
-				fmt.Fprintln(c.OutOrStdout(), args[0]+message)
-			}
-			return err
-		})
-	}
-	return c
-}
-
-func (cs commandSet) scaleCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:               "scale FUNCTION REPLICAS",
-		Short:             "Set a function's replica count temporarily",
-		Long:              "Override the replica count of a function. Automatic scaling resumes after --for.",
-		Example:           cs.examples("scale api 3 --for 10m"),
-		ValidArgsFunction: cs.completeFunctionNames,
-		Args:              ArgsBetween(2, 2, "specify a function and a replica count, as in "+cs.command("scale api 3")),
-	}
-	duration := durationFlag(c, "for", time.Minute, "how long the replica count applies")
-	asJSON := JSONFlag(c)
-	c.RunE = func(c *cobra.Command, args []string) error {
-		replicas, err := strconv.ParseUint(args[1], 10, 31)
-		if err != nil {
-			return program.UsageErrorf("invalid replica count %q: expected a whole number, 0 or more", args[1])
-		}
-		if *duration < time.Second {
-			return program.UsageErrorf("--for must be at least 1s")
-		}
-		return cs.withFunction(c, args, func(ctx context.Context, e *Edge) error {
-			var resp json.RawMessage
-			body := map[string]any{"Replicas": replicas, "ForSeconds": int64(*duration / time.Second)}
-			err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)
-			switch {
-			case isNotFound(err):
-				return e.diagnoseFunctionNotFound(ctx, args[0])
-			case err != nil:
-				return err
-			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), resp)
-			}
-			fmt.Fprintf(c.OutOrStdout(), "%s is scaled to %s for %s\n",
-				args[0], pluralize(replicas, "replica"), formatDuration(*duration))
-			var state sleepState
-			err = json.Unmarshal(resp, &state)
-			if err == nil && replicas == 0 && state.staysAwake() {
-				fmt.Fprintf(c.OutOrStdout(), "%s stays awake for now: %s\n", args[0], state.awakeReason())
-			}
-			return nil
-		})
-	}
-	return c
 }
