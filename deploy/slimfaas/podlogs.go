@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -228,18 +227,18 @@ func runKubectl(ctx context.Context, args []string, handleLine func([]byte) erro
 	if err != nil {
 		return fmt.Errorf("-n requires kubectl: %w", err)
 	}
-	lines := bufio.NewReaderSize(stdout, 64<<10) // a longer line is split
+	lines := bufio.NewReader(stdout)
 	for {
-		line, readErr := lines.ReadSlice('\n')
+		line, readErr := lines.ReadBytes('\n')
 		if len(line) > 0 {
 			line = bytes.TrimSuffix(line, []byte("\n"))
-			if err := handleLine(append(slices.Clip(line), '\n')); err != nil {
+			if err := handleLine(append(line, '\n')); err != nil {
 				_ = kubectl.Process.Kill() // it may have exited
 				_ = kubectl.Wait()
 				return err
 			}
 		}
-		if readErr != nil && !errors.Is(readErr, bufio.ErrBufferFull) {
+		if readErr != nil {
 			break
 		}
 	}

@@ -67,3 +67,28 @@ logs*"-n team -l "*component=queue) echo 'all nodes' ;;`)
 		}
 	}
 }
+
+func TestLongLinesOfKubectlStayWhole(t *testing.T) {
+	edge := httptest.NewServer(http.NotFoundHandler())
+	defer edge.Close()
+	stubKubectl(t, edge, `"get pods -o json") printf '"%0100000d"\n' 0 ;;`)
+	var text string
+	if err := kubectlGet(t.Context(), &text, "pods"); err != nil {
+		t.Fatalf("kubectlGet() = %v, want no error", err)
+	}
+	if len(text) != 100000 {
+		t.Errorf("length of the text = %d, want 100000", len(text))
+	}
+}
+
+func TestAdviceOfListSelectsTheNamespace(t *testing.T) {
+	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"Functions": [{"Name": "api"}], "Troubles": [{"Do": "Run `+"`slimfaas logs api`"+`."}]}`)
+	}))
+	defer edge.Close()
+	stubKubectl(t, edge, "")
+	_, out, _ := runCLI(t, nil, "-n", "team", "ls")
+	if want := "slimfaas -n team logs api"; !strings.Contains(out, want) {
+		t.Errorf("slimfaas ls printed %q, want it to advise %q", out, want)
+	}
+}

@@ -234,6 +234,9 @@ func (l Routes) streamFunctionLogs(
 				return fmt.Errorf("%w: %s is a WebSocket worker, whose logs SlimFaas cannot read; "+
 					"read them where the worker runs", queueclient.ErrNoLog, f.Name())
 			}
+			if replica == "" && f.Record().GetWanted() == 0 && errors.Is(err, queueclient.ErrNoLog) {
+				return fmt.Errorf("%w: %s is asleep, and no log of an earlier replica is kept", queueclient.ErrNoLog, f.Name())
+			}
 			return err
 		}
 		readers.Go(func() error {

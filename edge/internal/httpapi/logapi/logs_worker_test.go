@@ -38,5 +38,8 @@ func TestMissingLogOfWorkerIsExplained(t *testing.T) {
 		if got := strings.Contains(body, "cannot read"); got != isWorker {
 			t.Errorf("GET /logs/%s says that it cannot read the log: %t, want %t; body: %s", name, got, isWorker, body)
 		}
+		if got := strings.Contains(body, "is asleep"); got == isWorker {
+			t.Errorf("GET /logs/%s says that the function is asleep: %t, want %t; body: %s", name, got, !isWorker, body)
+		}
 	}
 }
