@@ -14,7 +14,8 @@ const metricsIntro = `# Metrics
 Each program serves these metrics in the Prometheus format at ` + "`/metrics`" + `, in addition to the usual
 ` + "`go_*` and `process_*`" + ` metrics. [Monitoring](../operations/monitoring.md) explains how to scrape them, and has
 alerts and a Grafana dashboard. Prometheus renames the label ` + "`job`" + ` to ` + "`exported_job`" + `, unless you set
-` + "`honor_labels`" + `.
+` + "`honor_labels`" + `. Each queue node reports the whole queue, so combine a function's queue metrics with
+` + "`max`, not `sum`" + `.
 `
 
 // renderMetrics returns the metrics page. The help texts come from the source, and types and labels from the

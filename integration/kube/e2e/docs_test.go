@@ -230,7 +230,8 @@ func TestGettingStartedCommands(t *testing.T) {
 	p := openDocPage(t, gettingStartedPage, "", "")
 	// The example file also has a private function, which the page does not call.
 	p.addBlocks("```sh\ncurl -i http://<node>:30021/function/secret/hello/world\n```")
-	p.skipCommand("kubectl delete -k deploy/kubernetes/overlays/demo", "later tests use the installation")
+	p.skipCommand("kubectl delete -k deploy/kubernetes/overlays/demo --ignore-not-found",
+		"later tests use the installation")
 	p.runCommand(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
 	p.runCommand(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
 	p.runCommand(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
