@@ -222,6 +222,8 @@ var notLimits = map[string]string{
 	"It only paces a burst over hundreds of HTTP/2 connections, as in TestStalledStreamsStayWithinBudget.": `
 		stall.maxTrials stall.maxAdmissionWait stall.burstDuration stall.burstDials stall.trialCheckInterval stall.crowdSize
 		stall.trialDuration stall.longTrialDuration stall.exemptionDuration stall.frameHeaderBytes stall.trialFrameBytes`,
+	"It only decides how a replica's connection closes after the response, as in TestFloodOfRejectionsLeavesPortsFree.": `
+		upstream.normalCloseBurst upstream.normalCloseInterval`,
 	"A smaller limit comes first.": `upstream.maxStreamsPerConn upstream.connWindow`,
 	"It applies only if an HTTP/2 caller abandons an NTLM handshake, and then merely delays the next.": `
 		proxy.handshakeTimeout`,

@@ -94,10 +94,11 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		},
 	}
 	poolOptions := upstream.Options{
-		MaxIdlePerAddress: 512,
-		IdleTimeout:       serve.IdleTimeout / 2,
-		MaxHeaderBytes:    maxPeerHeaderBytes,
-		OnDial:            socket.WatchPeer,
+		MaxIdlePerAddress:   512,
+		IdleTimeout:         serve.IdleTimeout / 2,
+		MaxHeaderBytes:      maxPeerHeaderBytes,
+		ReuseAfterRejection: true,
+		OnDial:              socket.WatchPeer,
 	}
 	if a.tlsFiles != nil {
 		serverOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge"))

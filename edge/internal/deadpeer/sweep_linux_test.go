@@ -4,17 +4,14 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,41 +25,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
-
-// inNamespaceEnv is set in the child process that has a network namespace of its own.
-const inNamespaceEnv = "SLIMFAAS_TEST_IN_NETNS"
-
-// enterNamespace reports whether the test is in its own network namespace. If not, it runs the test again in one.
-func enterNamespace(t *testing.T) bool {
-	if os.Getenv(inNamespaceEnv) != "" {
-		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
-		must(t, err)
-		defer unix.Close(fd)
-		loopback, err := unix.NewIfreq("lo")
-		must(t, err)
-		loopback.SetUint16(unix.IFF_UP)
-		err = unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, loopback)
-		if errors.Is(err, os.ErrPermission) {
-			t.Skip("no permission to configure a network namespace")
-		}
-		must(t, err)
-		return true
-	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.parallel", "100", "-test.v")
-	child.Env = append(os.Environ(), inNamespaceEnv+"=1")
-	child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
-	if os.Getuid() != 0 {
-		child.SysProcAttr.Cloneflags |= unix.CLONE_NEWUSER
-		child.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-	}
-	output, err := child.CombinedOutput()
-	if errors.Is(err, os.ErrPermission) {
-		t.Skip("no permission to create a network namespace")
-	}
-	t.Logf("%s", output)
-	must(t, err)
-	return false
-}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -232,7 +194,7 @@ func serveTCPPort(t *testing.T, e *edgetest.Edge) (address string) {
 func TestDeadPeersAreReleasedAndLiveOnesStay(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	if !enterNamespace(t) {
+	if !edgetest.EnterNamespace(t) {
 		return
 	}
 	timeout := 2 * time.Second

@@ -249,7 +249,7 @@ func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange)
 		x.parser.SetBody(nil) // the server has its own copy
 	}
 	if x.replicaConn != nil {
-		x.proxyCall.SentExchange = lo.Pool.ResumeAsExchange(x.replicaConn, x.unsentRequest, x.rawResponse)
+		x.proxyCall.SentExchange = lo.Pool.ResumeAsExchange(x.replicaConn, r.ContentLength, x.unsentRequest, x.rawResponse)
 	}
 	lo.API.ContinueAdmittedCall(w, r, &x.admission, func(
 		w http.ResponseWriter, r *http.Request, admission *httpapi.RequestInfo,

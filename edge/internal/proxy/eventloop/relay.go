@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 )
 
 const (
@@ -260,7 +261,10 @@ func (l *loop) abortTruncated(c *callerConn) {
 // endCall releases the replica, and counts and logs a call whose response has begun.
 func (l *loop) endCall(x *exchange, responseCompleted bool) {
 	response := &x.codec.Response
-	if responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed {
+	switch {
+	case upstream.IsRejection(x.request.ContentLength, response.Status):
+		l.Pool.PrepareCloseAfterRejection(x.replicaConn.FD, !response.CanReuseReplicaConn, l.now)
+	case responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed:
 		l.connsByFD[x.replicaConn.FD] = nil
 		l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
 		x.replicaConn = nil

@@ -22,6 +22,10 @@ import (
 // request.
 var ErrInvalidResponse = errors.New("invalid response header")
 
+// errLateSurplus replaces the error of net/http, which would quote bytes that may be meant for the previous caller.
+var errLateSurplus = errors.New("no status line; check that the function sends no more than its Content-Length, " +
+	"and no body after HEAD, 204 or 304")
+
 // headerBuffers recycles the buffers in which requests are encoded.
 var headerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
 
@@ -33,6 +37,8 @@ func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method = h.Method
+	c.requestLength = h.ContentLength
+	c.wasRejected.Store(false) // a connection with a login outlives a rejection
 	c.offeredUpgrade = h.Upgrade
 	c.trailer = h.Trailer
 	n, err := c.rawSocket.Write(b)
@@ -214,6 +220,10 @@ func (c *Conn) ReadResponse(on1xx func(*http.Response)) (*http.Response, error) 
 	if err != nil && c.wasReused && !c.HasLogin() && ClosedBeforeResponse(c, err) {
 		c.pool.markUnreliable(c.address)
 	}
+	if err == nil && c.isRejection(resp) {
+		c.replicaCloses.Store(resp.Close)
+		c.wasRejected.Store(true)
+	}
 	return resp, err
 }
 
@@ -274,6 +284,9 @@ func (c *Conn) readWithNetHTTP(request *http.Request) (*http.Response, error) {
 		dedupeChunkedField(c.reader)
 	}
 	buffered, _ := c.reader.Peek(c.reader.Buffered()) // cannot fail
+	if c.wasReused && len(buffered) >= len("HTTP/") && !bytes.HasPrefix(buffered, []byte("HTTP/")) {
+		return nil, errLateSurplus
+	}
 	details := ScanHeader(buffered)
 	resp, err := http.ReadResponse(c.reader, request)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -46,6 +47,9 @@ type Options struct {
 	IdleTimeout time.Duration
 	// MaxHeaderBytes limits the size in bytes of a response header, including any 1xx responses before it.
 	MaxHeaderBytes int
+	// ReuseAfterRejection is for servers that are known to discard an unread body or to close the connection, as an
+	// edge does. See IsRejection.
+	ReuseAfterRejection bool
 	// TLS, if not nil, is used on every connection. Such a pool cannot supply RawConns.
 	TLS *tls.Config
 	// OnDial, if not nil, is called with each new HTTP/1 connection.
@@ -57,6 +61,8 @@ type Options struct {
 type Pool struct {
 	options Options
 	http2   *http2Pool // for gRPC
+
+	normalCloses closeLimiter // after rejections
 
 	mu            sync.Mutex // guards all below
 	idleByAddress map[string][]idleConn
@@ -279,6 +285,9 @@ type Conn struct {
 	wasReused       bool        // has carried an earlier request
 	singleUse       bool        // sends "Connection: close"
 	method          string      // of the last request
+	requestLength   int64       // ContentLength of the last request
+	wasRejected     atomic.Bool // the last response was a rejection, and Close has yet to be called
+	replicaCloses   atomic.Bool // that rejection has announced the end of the connection
 	offeredUpgrade  string      // Upgrade field of the last request
 	trailer         http.Header // trailers of the last request
 	encoder         Encoder
@@ -322,7 +331,7 @@ func (c *Conn) Release(resp *http.Response) {
 		_ = c.Close()
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
-	case c.IsReusable(resp):
+	case c.IsReusable(resp) && !c.isRejection(resp):
 		c.wasReused = true
 		c.chunkedBody = chunkedBody{}
 		if c.reader.Size() > readBufferSize { // see growReader

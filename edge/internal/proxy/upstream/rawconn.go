@@ -88,11 +88,12 @@ func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
 // ResumeAsExchange converts a RawConn with a request in flight into an Exchange, for blocking use. unsent is
 // the part of the request still to be written, and received is the part of the response already read. The
 // next step is ReadResponse, which also reports any failure of the conversion.
-func (p *Pool) ResumeAsExchange(rawConn *RawConn, unsent, received []byte) Exchange {
+func (p *Pool) ResumeAsExchange(rawConn *RawConn, contentLength int64, unsent, received []byte) Exchange {
 	c, err := p.toNetConn(rawConn)
 	if err != nil {
 		return newConn(&net.TCPConn{}, p, rawConn.address) // a closed connection, so that ReadResponse fails
 	}
+	c.requestLength = contentLength
 	c.prefetched = received
 	if len(unsent) > 0 {
 		_ = c.SetWriteDeadline(time.Now().Add(DialTimeout)) // fails on a closed connection, as the write does
