@@ -76,6 +76,26 @@ func runWrkPosts(bodyBytes int) func(*testing.T, *proxyTarget, trafficRow, time.
 	}
 }
 
+// wrkExpects401 is an addition to wrkScript that fails on any other status.
+const wrkExpects401 = `function response(status)
+  if status ~= 401 then
+    io.stderr:write("status = " .. status .. ", want 401\n")
+    os.exit(1)
+  end
+end
+local report = done
+function done(summary, latency)
+  summary.errors.status = 0
+  report(summary, latency)
+end
+`
+
+// runWrkRejectedPosts is like runWrk for POSTs of 1 KiB to which the function responds with 401.
+func runWrkRejectedPosts(t *testing.T, target *proxyTarget, row trafficRow, duration time.Duration) sample {
+	t.Helper()
+	return runWrkScript(t, target, row, duration, fmt.Sprintf(wrkScript, distinctRequests, 1<<10)+wrkExpects401)
+}
+
 func runWrkScript(t *testing.T, target *proxyTarget, row trafficRow, duration time.Duration, source string) sample {
 	t.Helper()
 	script := writeTempFile(t, "requests.lua", source)

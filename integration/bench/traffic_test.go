@@ -40,6 +40,7 @@ var trafficRows = []trafficRow{
 	{"post8k", "POST of 8 KiB", "post", 64, "keep-alive", false, runWrkPosts(8 << 10), ratiosByPeer{nginx: 0.7}},
 	{"post20k", "POST of 20 KiB", "post", 64, "keep-alive", false, runWrkPosts(20 << 10), ratiosByPeer{nginx: 0.7}},
 	{"post64k", "POST of 64 KiB", "post", 64, "keep-alive", false, runWrkPosts(64 << 10), ratiosByPeer{nginx: 0.7}},
+	{"rejected", "Rejected POST of 1 KiB", "login", 64, "keep-alive", false, runWrkRejectedPosts, nil},
 	{"close", "A new connection per request", "small", 64, "close", false, runWrk, ratiosByPeer{nginx: 0.9}},
 	{"tls", "TLS, HTTP/1.1", "small", 64, "keep-alive", true, runWrk, ratiosByPeer{nginx: 0.8}},
 	{"h2", "TLS, HTTP/2", "small", 64, "", true, runH2load, ratiosByPeer{nginx: 0.4, caddy: 1.3}},
@@ -289,6 +290,10 @@ const nginxFunctionConf = `  upstream self { server %[1]s; keepalive 64; keepali
       proxy_pass_request_body off;
       proxy_set_header Content-Length "";
       proxy_set_header Connection "";
+    }
+    location /login {
+      if ($request_method = POST) { return 401 "%[3]s"; }
+      return 200 "%[3]s";
     }
     location /16k { try_files /16k =404; }
     location /100k { try_files /100k =404; }
