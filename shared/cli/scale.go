@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
@@ -58,8 +59,7 @@ func (e *Edge) wake(ctx context.Context, c *cobra.Command, name string, wait tim
 		fmt.Fprintln(c.OutOrStdout(), name+" is ready")
 		return nil
 	}
-	var state sleepState
-	_ = e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state) // only operators get a response
+	state := e.fetchPublishedState(ctx, name)
 	if unchanged := state.describeExternalScaling(name); unchanged != "" {
 		fmt.Fprintln(c.OutOrStdout(), unchanged)
 	} else if err == nil {
@@ -101,13 +101,32 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 			}
 			var state sleepState
 			if json.Unmarshal(resp, &state) != nil { // no scaler has responded, so the edge has sent its own view
-				state = sleepState{}
+				state = e.fetchPublishedState(ctx, args[0])
 			}
 			state.printScaled(c.OutOrStdout(), args[0], replicas, *duration)
 			return nil
 		})
 	}
 	return c
+}
+
+// fetchPublishedState returns a function's replica count and its reason from the edge's table, which needs no scaler.
+// It is best effort, and an external caller gets no reason.
+func (e *Edge) fetchPublishedState(ctx context.Context, name string) (state sleepState) {
+	var status Function // has the name under which the function is listed
+	var list procstatus.Overview
+	if e.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, &status) != nil ||
+		e.DoJSON(ctx, http.MethodGet, "/", nil, &list) != nil {
+		return state
+	}
+	for i := range list.Functions {
+		if f := &list.Functions[i]; f.Name == status.Name {
+			state.Replicas.Requested = f.NumberRequested
+			state.Reason = f.Reason
+			state.ReasonCode = f.ReasonCode
+		}
+	}
+	return state
 }
 
 // printScaled reports what a request for a replica count has achieved.

@@ -21,6 +21,8 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 		streamOpenResponse = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
 		drainingResponse   = `{"Decision":0,"Awaited":["the table"]}`
 		kedaResponse       = `{"Decision":0,"ReasonCode":"ScaledExternally","Reason":"KEDA scales it","ScaledBy":"KEDA"}`
+		statusResponse     = `{"Name":"fib.shop"}`
+		kedaListResponse   = `{"Functions":[{"Name":"fib.shop","ReasonCode":"ScaledExternally","Reason":"KEDA scales it"},{}]}`
 	)
 	for name, c := range map[string]struct {
 		command   string
@@ -44,9 +46,13 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 		"no scaler": {"sleep fib", []string{
 			`{"Function":"fib","Wanted":1,"Replicas":[{"Name":"fib-0","State":"Ready"}]}`,
 		}, "fib may stay awake"},
-		"wake under KEDA":   {"wake fib", []string{kedaResponse}, "fib stays at 0 replicas: KEDA scales it\n"},
-		"scale under KEDA":  {"scale fib 2", []string{kedaResponse}, "fib stays at 0 replicas: KEDA scales it\n"},
-		"wake under an HPA": {"wake fib", []string{`{"Decision":1,"ScaledBy":"an HPA"}`}, "fib is waking up"},
+		"wake under KEDA": {"wake fib",
+			[]string{"", statusResponse, kedaListResponse}, "fib stays at 0 replicas: KEDA scales it\n"},
+		"scale under KEDA without a scaler": {"scale fib 2",
+			[]string{`{"Replicas":[]}`, statusResponse, kedaListResponse}, "fib stays at 0 replicas: KEDA scales it\n"},
+		"scale under KEDA": {"scale fib 2", []string{kedaResponse}, "fib stays at 0 replicas: KEDA scales it\n"},
+		"wake under an HPA": {"wake fib",
+			[]string{"", statusResponse, `{"Functions":[{"Name":"fib.shop","ReasonCode":"Asleep"}]}`}, "fib is waking up"},
 		"scale from zero under an HPA": {"scale fib 3",
 			[]string{`{"Decision":3,"ScaledBy":"an HPA"}`}, "fib has 3 replicas for now, but is scaled by an HPA\n"},
 		"scale to zero": {"scale fib 0",
