@@ -582,7 +582,10 @@ func TestCommandsPrintHelpAndRejectInvalidArguments(t *testing.T) {
 			t.Errorf("queue %v: exit status = %d (%v), want %d", args, exitCode(err), err, operate.ExitUsage)
 		}
 	}
-	if _, err := c.runCommand("status"); err == nil || !strings.Contains(err.Error(), "QUEUE_SECRETS_DIR") {
-		t.Errorf("queue status without a token: error = %v, want it to name QUEUE_SECRETS_DIR", err)
+	for _, dir := range []string{"", t.TempDir()} {
+		const want = "--secrets or QUEUE_SECRETS_DIR"
+		if _, err := c.runCommand("status", "--secrets", dir); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("queue status without a token in %q: error = %v, want it to contain %q", dir, err, want)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"slices"
@@ -47,7 +48,13 @@ type clusterClient struct {
 // else the configured members and the local node.
 func (inv *invocation) newClient() (*clusterClient, error) {
 	token, err := secret.Read(inv.secretsDir, "token-queue")
-	if err != nil {
+	const remedy = "set --secrets or QUEUE_SECRETS_DIR to the directory with the queue's token-queue"
+	switch {
+	case inv.secretsDir == "":
+		return nil, errors.New("no secrets directory given: " + remedy)
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("no token in %s: %s", inv.secretsDir, remedy)
+	case err != nil:
 		return nil, err
 	}
 	tlsFiles, err := tlsconf.Open(inv.secretsDir, inv.log, rpc.RoleQueue)

@@ -28,6 +28,16 @@ type cluster struct {
 // node.
 func newCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
 	t.Helper()
+	c := newStoppedCluster(t, size, adjustConfig)
+	for i := range size {
+		c.start(i)
+	}
+	return c
+}
+
+// newStoppedCluster is like newCluster, but starts no node.
+func newStoppedCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
+	t.Helper()
 	c := &cluster{t: t, nodes: make([]*Node, size)}
 	var members []Member
 	// FreeAddresses does not return the addresses of recent tests, whose nodes might still dial them.
@@ -48,9 +58,6 @@ func newCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
 			adjustConfig(&config)
 		}
 		c.configs = append(c.configs, config)
-	}
-	for i := range size {
-		c.start(i)
 	}
 	t.Cleanup(func() {
 		for i := range c.nodes {

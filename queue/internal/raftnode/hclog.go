@@ -4,9 +4,11 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
@@ -40,7 +42,7 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		slogLevel = slog.LevelError
 	}
 	args = append([]any{"from", "raft"}, args...)
-	if slogLevel == slog.LevelDebug {
+	if slogLevel == slog.LevelDebug || slices.ContainsFunc(args, isAwaitingAdmission) {
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
 	}
@@ -52,4 +54,19 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		}
 		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // the library's message
 	})
+}
+
+// isAwaitingAdmission reports whether a logged value is a refusal by a node that is not admitted yet. That is part of
+// every start, and the node warns if it lasts. The library carries only the text of another node's error.
+func isAwaitingAdmission(value any) bool {
+	err, ok := value.(error)
+	if !ok {
+		return false
+	}
+	switch err.Error() {
+	case admission.ErrNoVote.Error(), admission.ErrNotAcceptingEntries.Error(), admission.ErrLogUnconfirmed.Error(),
+		admission.ErrLeaderClusterUnknown.Error():
+		return true
+	}
+	return false
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
@@ -27,5 +29,23 @@ func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 			t.Errorf("%d lines:\n%.2000s", lines, out.String())
 		}
 		time.Sleep(2 * time.Second) // lets the rate limiter's timers expire before the test ends
+	})
+}
+
+func TestFirstStartLogsNoError(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		for _, gap := range []time.Duration{0, 30 * time.Millisecond, 710 * time.Millisecond, 3 * time.Second} {
+			log := &logBuffer{}
+			c := newStoppedCluster(t, 3, func(config *Config) { config.Log = slog.New(slog.NewTextHandler(log, nil)) })
+			for i := range c.nodes {
+				c.start(i)
+				time.Sleep(gap)
+			}
+			c.mustPropose(acceptCallCommands(1, nil))
+			c.waitForEqualStates()
+			if got := log.count("level=ERROR"); got != 0 {
+				t.Errorf("nodes that start %v apart logged %d errors, want 0", gap, got)
+			}
+		}
 	})
 }
