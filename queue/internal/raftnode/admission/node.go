@@ -116,6 +116,12 @@ func (n *Node) CountOtherVoters(match func(*Peer) bool) (count int) {
 	return count
 }
 
+// IsCutOff reports whether the latest status requests to so many voters have failed that the rest is no majority.
+func (n *Node) IsCutOff() bool {
+	unreachable := n.CountOtherVoters(func(peer *Peer) bool { return peer.isUnreachable })
+	return len(n.OtherVoters())+1-unreachable < n.QuorumSize()
+}
+
 // IsOnlyMember reports whether this node is the only member, so that no other node can be its leader. It is
 // false unless the node is Unconfirmed or Admitted: a node that is still receiving the log may be replaying
 // an old entry from when the cluster had one member.
@@ -147,12 +153,10 @@ func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
 	if peerStatus.State != Admitted.String() {
 		return // only a fully admitted peer's progress is worth remembering
 	}
-	// An incarnation is one run of the peer's process. For a new one, expectedProgress returns the highest
-	// progress of all earlier ones, which the peer should have found on its disk.
+	// An incarnation is one run of the peer's process.
 	if peerStatus.Incarnation != peer.Incarnation {
-		peer.EarlierProgress, peer.Incarnation, peer.CurrentProgress, n.HasUnsavedRecords = peer.expectedProgress(
-			peerStatus.Incarnation),
-			peerStatus.Incarnation, Progress{}, true
+		peer.setIncarnation(peerStatus.Incarnation)
+		n.HasUnsavedRecords = true
 	}
 	if highest := peer.CurrentProgress.max(peerStatus.Progress); highest != peer.CurrentProgress {
 		peer.CurrentProgress = highest

@@ -38,3 +38,32 @@ func TestRestartedNodeFollowsLeaderOnlyAfterCheckingItsLog(t *testing.T) {
 		}
 	}
 }
+
+// A node that is busy with a snapshot handles a peer's requests late, and in any order.
+func TestLateStatusOfEarlierProcessIsNoSignOfRollback(t *testing.T) {
+	t.Parallel()
+	n := &Node{Name: "a"}
+	n.SetMembers([]Server{{Name: "a"}, {Name: "b"}})
+	for i, report := range []struct {
+		incarnation        string
+		commit, wantCommit uint64
+	}{
+		{"first", 80, 0},
+		{"third", 125, 80},
+		{"first", 81, 0},
+		{"second", 83, 125},
+		{"third", 126, 80},
+		{"first", 82, 0},
+		{"fourth", 126, 126},
+	} {
+		got := n.HandleStatusRequest("b", Status{}, Status{
+			State:       Admitted.String(),
+			Incarnation: report.incarnation,
+			Progress:    Progress{Term: 4, CommitIndex: report.commit},
+		})
+		if got.CommitIndex != report.wantCommit {
+			t.Errorf("report %d: index expected of the %s process = %d, want %d",
+				i, report.incarnation, got.CommitIndex, report.wantCommit)
+		}
+	}
+}

@@ -117,7 +117,12 @@ type Status struct {
 	KnowsLeader bool `json:"knows_leader,omitempty"`
 	// LeadsRecipient is set if the node leads a cluster of which the recipient is a member.
 	LeadsRecipient bool `json:"leads,omitempty"`
+	// IsCutOff is set if the node's own requests reach no majority of the voters, so that it cannot win an election.
+	IsCutOff bool `json:"cut_off,omitempty"`
 }
+
+// MayVote reports whether the sender's state allows it to vote.
+func (s Status) MayVote() bool { return s.State == NewlyAdded.String() || s.State == Admitted.String() }
 
 // hasNeverCommitted reports whether the node cannot have taken part in a commit, because it is empty or has
 // only just bootstrapped.
@@ -148,15 +153,6 @@ type PeerRecord struct {
 	KindVersions    map[string]uint8 `json:"kinds,omitempty"`
 }
 
-// expectedProgress returns the minimum progress that the given incarnation should have found on its disk at
-// startup.
-func (r PeerRecord) expectedProgress(incarnation string) Progress {
-	if incarnation == r.Incarnation {
-		return r.EarlierProgress
-	}
-	return r.EarlierProgress.max(r.CurrentProgress)
-}
-
 // Peer is this node's view of another member.
 type Peer struct {
 	PeerRecord
@@ -172,4 +168,43 @@ type Peer struct {
 	IsClockSkewed bool          // ClockSkew is large enough for a warning
 
 	isUnreachable bool // the last status request got no response
+	// replacedRecords holds the records of the incarnations that reported before the latest one, oldest first. One of
+	// them may still be the running one, because a status of an earlier process can arrive late.
+	replacedRecords []PeerRecord
+}
+
+// maxReplacedRecords limits Peer.replacedRecords.
+const maxReplacedRecords = 16
+
+// expectedProgress returns the minimum progress that the given incarnation should have found on its disk at
+// startup. That is what was known at its first report.
+func (p *Peer) expectedProgress(incarnation string) Progress {
+	if incarnation == p.Incarnation {
+		return p.EarlierProgress
+	}
+	for _, record := range p.replacedRecords {
+		if record.Incarnation == incarnation {
+			return record.EarlierProgress
+		}
+	}
+	return p.EarlierProgress.max(p.CurrentProgress)
+}
+
+// setIncarnation makes another incarnation the latest one.
+func (p *Peer) setIncarnation(incarnation string) {
+	expected, highest := p.expectedProgress(incarnation), p.EarlierProgress.max(p.CurrentProgress)
+	if len(p.replacedRecords) == maxReplacedRecords {
+		p.replacedRecords = p.replacedRecords[1:]
+	}
+	p.replacedRecords = append(p.replacedRecords, p.PeerRecord)
+	p.Incarnation, p.EarlierProgress, p.CurrentProgress = incarnation, expected, Progress{}
+	if highest != expected {
+		p.CurrentProgress = highest // it has reported before, and the next one must have all that was seen since
+	}
+}
+
+// HasReported reports whether this node knows the peer's versions, also from before its own restart. The oldest
+// releases report none, and leave only their incarnation in the record.
+func (p *Peer) HasReported() bool {
+	return p.HasResponded || p.EncodingVersion != 0 || p.Incarnation != ""
 }
