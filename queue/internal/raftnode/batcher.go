@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -56,13 +57,14 @@ const (
 type batcher struct {
 	node      *Node
 	workReady notify.Signal // the queue is not empty
+	isPaused  atomic.Bool   // set during a leadership transfer; proposals then fail with ErrNotLeader
 
 	mu            sync.Mutex // guards the fields below, and proposal.state
 	queue         []*proposal
 	queuedBytes   int
 	closed        bool
 	inFlightCount int           // batches passed to Raft and not yet completed
-	idle          chan struct{} // not nil while close waits; closed when nothing is in flight
+	idle          chan struct{} // not nil while awaitIdle waits; closed when nothing is in flight
 
 	raftStopped chan struct{} // closed after Raft has shut down; pending futures will never complete
 }
@@ -168,6 +170,8 @@ func (b *batcher) enqueue(p *proposal) error {
 	switch {
 	case b.closed:
 		return ErrStopped
+	case b.isPaused.Load():
+		return ErrNotLeader{}
 	case len(b.queue) >= maxQueuedProposals || b.queuedBytes+p.sizeBytes > maxQueuedBytes:
 		return ErrBusy
 	}
@@ -231,7 +235,7 @@ func (b *batcher) finishBatch() {
 	b.signalIfIdle()
 }
 
-// signalIfIdle wakes close once no proposals are queued or in flight. The caller holds mu.
+// signalIfIdle wakes awaitIdle once no proposals are queued or in flight. The caller holds mu.
 func (b *batcher) signalIfIdle() {
 	if b.idle != nil && b.inFlightCount == 0 && len(b.queue) == 0 {
 		close(b.idle)
@@ -274,7 +278,7 @@ func (b *batcher) rejectQueued() {
 func (b *batcher) commitBatch(batch []*proposal) {
 	// now becomes the timestamp of the entry.
 	now, isLeader := b.node.leaderTime()
-	if !isLeader {
+	if !isLeader || b.isPaused.Load() {
 		b.completeAll(batch, proposalResult{err: b.node.notLeaderError()})
 		return
 	}
@@ -324,8 +328,6 @@ func (n *Node) translateApplyError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
 		return n.notLeaderError()
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return ErrNotLeader{}
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrBusy
 	default:
@@ -335,10 +337,19 @@ func (n *Node) translateApplyError(err error) error {
 
 // close rejects new proposals, and waits until the pending ones have completed or ctx is done.
 func (b *batcher) close(ctx context.Context) {
-	idle := make(chan struct{})
 	b.mu.Lock()
 	b.closed = true
-	b.idle = idle
+	b.mu.Unlock()
+	b.awaitIdle(ctx)
+}
+
+// awaitIdle waits until no proposals are queued or in flight, or ctx is done.
+func (b *batcher) awaitIdle(ctx context.Context) {
+	b.mu.Lock()
+	if b.idle == nil {
+		b.idle = make(chan struct{})
+	}
+	idle := b.idle
 	b.signalIfIdle()
 	b.mu.Unlock()
 	select {

@@ -234,7 +234,7 @@ func TestLogFullReasonNamesTheNodeWhoseDiskIsFull(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		var used atomic.Int64
 		n := newCluster(t, 1, func(config *Config) {
-			config.statDisk = func(string) (disk.Space, error) {
+			config.StatDisk = func(string) (disk.Space, error) {
 				return disk.Space{UsedPercent: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 			}
 		}).nodes[0]

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -84,7 +83,9 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 					"skew", verdict.untrustedOffsets[n.config.Name].Round(time.Second).String())
 				warned = true
 			}
-			n.transferToOneOf(ctx, verdict.eligibleSuccessors)
+			if err := n.transferLeadership(ctx, verdict.eligibleSuccessors...); err != nil {
+				n.log.Debug("leadership transfer failed", "err", err)
+			}
 		case n.needsRewind(lease.grantedAtWall):
 			n.rewindStateClock(ctx, lease.grantedAtWall)
 		default:
@@ -98,15 +99,6 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 // still no majority and the tie-break has timed out.
 func (l clockLease) allowsLeader(v clockVerdict, name string) bool {
 	return v.allowsLeader(name) || l.tieBreakTimedOut && !v.hasTrustedMajority
-}
-
-// transferToOneOf transfers leadership to a random successor, so that one that cannot take over does not
-// block the others.
-func (n *Node) transferToOneOf(ctx context.Context, successors []string) {
-	successor := successors[rand.N(len(successors))]
-	if err := n.transferLeadership(ctx, successor); err != nil {
-		n.log.Debug("leadership transfer failed", "to", successor, "err", err)
-	}
 }
 
 // waitUntilClockLeaseEnds blocks until ctx ends or the lease has to be acquired again: the wall clock has

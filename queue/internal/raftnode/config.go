@@ -71,7 +71,7 @@ type Config struct {
 	RejoinClusterID string
 
 	// Tests set these to inject disk faults.
-	statDisk    func(dir string) (disk.Space, error)
+	StatDisk    func(dir string) (disk.Space, error)
 	wrapLogFile func(logstore.LogAndStableStore) logstore.LogAndStableStore
 	// membershipResyncInterval is the longest time between two checks for membership changes. Tests set it to
 	// override the constant of the same name.
@@ -107,8 +107,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.membershipResyncInterval == 0 {
 		c.membershipResyncInterval = membershipResyncInterval
 	}
-	if c.statDisk == nil {
-		c.statDisk = disk.Stat
+	if c.StatDisk == nil {
+		c.StatDisk = disk.Stat
 	}
 	if c.DiskLimits == (disk.Limits{}) {
 		c.DiskLimits = disk.Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90, BallastBytes: 64 << 20}

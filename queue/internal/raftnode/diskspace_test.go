@@ -20,7 +20,7 @@ func TestSnapshotSpaceCoversStateFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	n := &Node{config: Config{statDisk: disk.Stat}, store: store}
+	n := &Node{config: Config{StatDisk: disk.Stat}, store: store}
 	if space, err := n.measureDisk(dir); err != nil || space.SnapshotBytes < store.Size() {
 		t.Errorf("got %+v, %v, want space for a snapshot of %d bytes", space, err, store.Size())
 	}

@@ -15,8 +15,12 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	n.peerCoordinator = &peerCoordinator{
 		node: n,
 		admission: admission.Node{
-			// What "c", which is not a member yet, reported before this node restarted.
-			FormerPeers: map[string]admission.PeerRecord{"c": {EncodingVersion: raftcmd.Version}},
+			// What nodes that are not members yet reported before this node restarted.
+			FormerPeers: map[string]admission.PeerRecord{
+				"c": {EncodingVersion: raftcmd.Version},
+				"d": {EncodingVersion: raftcmd.Version - 1},
+				"e": {Incarnation: "1"},
+			},
 		},
 	}
 	wantEncoding := func(situation string, encoding byte) {
@@ -35,14 +39,13 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 		})
 		n.peerCoordinator.setMembers(others)
 	}
-	// oldestEncoding is assumed as long as any member's version is unknown.
 	wantEncoding("before the membership is known", oldestEncoding)
 	n.peerCoordinator.setMembers(nil)
 	wantEncoding("no other members", raftcmd.Version)
 	n.peerCoordinator.setMembers(others)
-	wantEncoding("no peer has reported", oldestEncoding)
+	wantEncoding("no peer has reported", raftcmd.Version)
 	reportEncoding("a", raftcmd.Version)
-	wantEncoding("one peer has reported", oldestEncoding)
+	wantEncoding("one peer has reported", raftcmd.Version)
 	reportEncoding("b", raftcmd.Version)
 	wantEncoding("all peers have reported", raftcmd.Version)
 	// Version 0 stands for a release that is too old to report its encoding.
@@ -52,4 +55,8 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	others = append(others, admission.Server{Name: "c"})
 	n.peerCoordinator.setMembers(others)
 	wantEncoding("new member known from before the restart", raftcmd.Version)
+	n.peerCoordinator.setMembers([]admission.Server{{Name: "d"}})
+	wantEncoding("older member known from before the restart", raftcmd.Version-1)
+	n.peerCoordinator.setMembers([]admission.Server{{Name: "e"}})
+	wantEncoding("member that reported no version before the restart", oldestEncoding)
 }

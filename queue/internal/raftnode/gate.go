@@ -137,7 +137,7 @@ func (g *admissionGate) CheckCampaign() error {
 	switch {
 	case !g.node.peerCoordinator.admissionState().MayVote(), g.node.hasFailed.Load():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peerCoordinator.hasVoterWithSpace():
+	case g.node.disk.Level() >= disk.LevelHaltLog && len(g.node.peerCoordinator.votersWithSpace()) > 0:
 		return admission.ErrDiskFull
 	}
 	return nil

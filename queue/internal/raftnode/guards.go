@@ -70,15 +70,24 @@ func (n *Node) watchDisk() {
 		if n.disk.Level() < disk.LevelTransferLeadership || n.raft.State() != raft.Leader {
 			continue
 		}
-		successor := n.peerCoordinator.voterWithMostSpace()
-		if successor == "" {
-			continue // no other node has enough space
+		n.transferToVoterWithSpace()
+	}
+}
+
+// transferToVoterWithSpace transfers leadership to the voter with the most space among those that can lead, if any.
+func (n *Node) transferToVoterWithSpace() {
+	for _, successor := range n.peerCoordinator.votersWithSpace() {
+		if _, err := n.findSuccessor(n.lifetime, []string{successor}); err != nil {
+			n.log.Debug("voter with space cannot lead", "err", err)
+			continue
 		}
 		n.log.Warn("disk nearly full; transferring leadership",
 			"to", successor, "used_percent", int(n.disk.Space().UsedPercent))
-		if err := n.transferLeadership(n.lifetime, successor); err != nil {
-			n.log.Warn("leadership transfer failed", "to", successor, "err", err)
+		err := n.transferLeadership(n.lifetime, successor)
+		if err == nil {
+			return
 		}
+		n.log.Warn("leadership transfer failed", "to", successor, "err", err)
 	}
 }
 
@@ -130,6 +139,17 @@ func (n *Node) LogFullReason() string {
 	return ""
 }
 
+// NotStoringReason returns the reason why this node stores no entries, or "" if it does.
+func (n *Node) NotStoringReason() string {
+	switch {
+	case n.disk.Level() >= disk.LevelHaltLog:
+		return fmt.Sprintf("its disk is %.0f%% full", n.disk.Space().UsedPercent)
+	case n.WriteStallDuration() > 0:
+		return "a write to its disk is stalled"
+	}
+	return ""
+}
+
 // AvailableBytes returns how many more bytes fit on the disk before this node rejects calls.
 func (n *Node) AvailableBytes() int64 { return n.disk.Status().AvailableBytes }
 
@@ -140,7 +160,7 @@ func (n *Node) DiskStatus() disk.Status { return n.disk.Status() }
 // is a second state file. Payloads that are still in the log count twice: they are part of that file, and
 // sending a snapshot first copies them into this node's own file, which must not raise the level.
 func (n *Node) measureDisk(dir string) (disk.Space, error) {
-	space, err := n.config.statDisk(dir)
+	space, err := n.config.StatDisk(dir)
 	if err != nil {
 		return disk.Space{}, err
 	}

@@ -465,7 +465,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 		c := newCluster(t, 3, func(config *Config) {
 			usedPercent := &diskUsedPercents[nextNode.Add(1)-1]
 			config.Log = slog.New(slog.NewTextHandler(&logs, nil))
-			config.statDisk = func(string) (disk.Space, error) {
+			config.StatDisk = func(string) (disk.Space, error) {
 				return disk.Space{UsedPercent: float64(usedPercent.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 			}
 		})

@@ -34,8 +34,8 @@ func kindVersions() map[string]uint8 {
 }
 
 // KindVersion returns the newest command version of the named kind that every member can read. A member that
-// is down counts with the version that it last reported. If some member does not know the kind, KindVersion
-// returns 0, and proposing a command of that kind fails with ErrKindUnsupported.
+// is down counts with the version that it last reported, if any. If some member does not know the kind,
+// KindVersion returns 0, and proposing a command of that kind fails with ErrKindUnsupported.
 func (n *Node) KindVersion(name string) uint8 {
 	if versions := n.peerCoordinator.commonKindVersions.Load(); versions != nil {
 		return (*versions)[name]

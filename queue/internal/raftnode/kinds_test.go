@@ -270,7 +270,7 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	n.peerCoordinator.setMembers(nil)
 	wantVersion("no other members", 2)
 	n.peerCoordinator.setMembers(others)
-	wantVersion("no peer has reported", 0)
+	wantVersion("no peer has reported", 2)
 	reportVersions("a", kindVersions())
 	reportVersions("b", nil)
 	wantVersion("one peer does not know the kind", 0)

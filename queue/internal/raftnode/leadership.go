@@ -8,9 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// barrierRetryInterval is the delay before a new leader retries a barrier that Raft rejected, as it does
-// during a leadership transfer. A barrier is an empty entry that completes once all earlier entries are
-// applied.
+// barrierRetryInterval is the delay before a new leader retries a barrier that Raft rejected. A barrier is an
+// empty entry that completes once all earlier entries are applied.
 const barrierRetryInterval = 20 * time.Millisecond
 
 // leaderDutyRunner runs the leader's duties, which are the functions registered with OnLeading. They start once the

@@ -267,7 +267,7 @@ func (n *Node) changeMembership(
 ) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
-	if n.raft.State() != raft.Leader {
+	if n.raft.State() != raft.Leader || n.batcher.isPaused.Load() {
 		return n.notLeaderError()
 	}
 	if n.Membership().Version != expectedVersion {
@@ -277,7 +277,7 @@ func (n *Node) changeMembership(
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader):
 		return n.notLeaderError()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%s: %w", operation, ErrBusy)
@@ -288,7 +288,7 @@ func (n *Node) changeMembership(
 	}
 }
 
-// awaitFuture waits for a Raft future, which may block forever, or until ctx is done.
+// awaitFuture waits for a Raft future or request, which takes no context, or until ctx is done.
 func (n *Node) awaitFuture(ctx context.Context, waitForFuture func() error) error {
 	result := make(chan error, 1)
 	go func() { result <- waitForFuture() }() // leaks only if Raft shuts down with the future pending

@@ -201,6 +201,7 @@ func Open(config Config) (_ *Node, err error) {
 	}
 	cache := &logstore.CachedLog{LogStore: n.writeStatsLog}
 	n.transport.LogStore = cache
+	n.transport.Snapshots = n.snapshots
 	if n.raft, err = startRaft(libraryConfig, n.applier, cache, n.checksummedLog, n.snapshots, n.transport); err != nil {
 		return nil, err
 	}

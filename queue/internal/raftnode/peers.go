@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -62,7 +63,7 @@ type peerCoordinator struct {
 	commonKindVersions atomic.Pointer[map[string]uint8]
 }
 
-// oldestEncoding is the command encoding assumed for a node that has not reported one. Releases that do not
+// oldestEncoding is the command encoding assumed for a node whose report names none. Releases that do not
 // report it can read version 3, the last one before calls identified their caller.
 const oldestEncoding = raftcmd.VersionWithCaller - 1
 
@@ -138,6 +139,9 @@ func (p *peerCoordinator) setMembers(servers []admission.Server) {
 func (p *peerCoordinator) updateCommonVersions() {
 	commonEncoding, commonKindVersions := byte(raftcmd.Version), kindVersions()
 	for _, peer := range p.admission.Peers {
+		if !peer.HasReported() {
+			continue // adding a node that is not up yet must not take features away
+		}
 		commonEncoding = min(commonEncoding, max(peer.EncodingVersion, oldestEncoding))
 		commonKindVersions = commonKinds(commonKindVersions, peer.KindVersions)
 	}
@@ -146,7 +150,8 @@ func (p *peerCoordinator) updateCommonVersions() {
 }
 
 // CommonEncoding returns the newest command encoding that every member can read. For a member that is down,
-// its last report is used. An entry in a newer encoding would stop the members that cannot read it.
+// its last report is used, and one that has never reported does not count. An entry in a newer encoding would stop
+// the members that cannot read it.
 func (n *Node) CommonEncoding() byte {
 	return max(byte(n.peerCoordinator.commonEncoding.Load()), oldestEncoding)
 }
@@ -169,6 +174,9 @@ func (p *peerCoordinator) ownStatus() admission.Status {
 		KindVersions:    kindVersions(),
 		History:         n.currentHistory(),
 	}
+	p.mu.Lock()
+	s.IsCutOff = p.admission.IsCutOff()
+	p.mu.Unlock()
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
 	// r is nil until Raft is running.
 	if r := n.addresses.raftInstance.Load(); r != nil {
@@ -412,14 +420,10 @@ func (p *peerCoordinator) countOtherVoters(match func(*admission.Peer) bool) (n 
 	return n
 }
 
-// hasVoterWithSpace reports whether another voter is a candidate for leadership; see voterWithMostSpace.
-func (p *peerCoordinator) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
-
-// voterWithMostSpace returns the other voter with the lowest disk usage among those whose clock allows them
-// to lead. It returns "" if none is below the level at which leadership is transferred.
-func (p *peerCoordinator) voterWithMostSpace() (name string) {
-	// The search starts above any possible disk usage.
-	lowestUsedPercent, skewedClocks := 101.0, p.node.SkewedClocks()
+// votersWithSpace returns the other voters whose clock and disk allowed them to lead at their last report, the one
+// with the lowest disk usage first. They may be down.
+func (p *peerCoordinator) votersWithSpace() (names []string) {
+	skewedClocks := p.node.SkewedClocks()
 	p.withAdmission(func(adm *admission.Node) {
 		for _, voter := range adm.OtherVoters() {
 			if skewedClocks[voter] != 0 {
@@ -428,14 +432,15 @@ func (p *peerCoordinator) voterWithMostSpace() (name string) {
 			peer := adm.Peers[voter]
 			if peer != nil && peer.HasResponded && !peer.HasOtherHistory &&
 				peer.LastStatus.State == admission.Admitted.String() &&
-				disk.Level(peer.LastStatus.DiskLevel) < disk.LevelTransferLeadership &&
-				peer.LastStatus.DiskUsedPercent < lowestUsedPercent {
-				name = voter
-				lowestUsedPercent = peer.LastStatus.DiskUsedPercent
+				disk.Level(peer.LastStatus.DiskLevel) < disk.LevelTransferLeadership {
+				names = append(names, voter)
 			}
 		}
+		slices.SortStableFunc(names, func(a, b string) int {
+			return cmp.Compare(adm.Peers[a].LastStatus.DiskUsedPercent, adm.Peers[b].LastStatus.DiskUsedPercent)
+		})
 	})
-	return name
+	return names
 }
 
 // diskLevelBlocksQuorum reports whether so many other voters' disks have reached this usage level that the

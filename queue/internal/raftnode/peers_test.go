@@ -51,9 +51,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 				return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !cond(n) })
 			})
 		}
-		// A node uses the newest format of log entries only if every member has reported that it can read it, so
-		// the encoding shows which members the node knows of. So does TimeSinceContact, which is 0 for a
-		// non-member.
+		// TimeSinceContact shows which members a node knows of, because it is 0 for a non-member.
 		hasNewestEncoding := func(n *Node) bool { return n.CommonEncoding() == raftcmd.Version }
 		addAndRemoveMember := func() {
 			t.Helper()
@@ -62,8 +60,8 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			c.changeMembership("addition", func(leader *Node, version uint64) error {
 				return leader.AddNonvoter(t.Context(), unreachable, version)
 			})
-			waitForAllNodes("oldest encoding while a member has not reported", func(n *Node) bool {
-				return n.CommonEncoding() == oldestEncoding && n.TimeSinceContact(unreachable.Name) > 0
+			waitForAllNodes("newest encoding while a member has not reported", func(n *Node) bool {
+				return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) > 0
 			})
 			c.changeMembership("removal", func(leader *Node, version uint64) error {
 				return leader.Remove(t.Context(), unreachable.Name, version)

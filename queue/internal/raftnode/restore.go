@@ -12,8 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
@@ -83,26 +81,7 @@ func Restore(
 		ClusterID:     state.InstallationID(),
 		SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
 	}
-	if err := resetIdentity(dir, checksummedLog, identity); err != nil {
-		return err
-	}
-	return recordRestoredPeers(dir, nodeName, members)
-}
-
-// recordRestoredPeers records that the other members run this release, as a restore requires. One that stays down
-// would otherwise count as the oldest release, and the others would refuse jobs, data, streams and ordering keys.
-func recordRestoredPeers(dir, nodeName string, members []Member) error {
-	records := map[string]admission.PeerRecord{}
-	for _, member := range members {
-		if member.Name != nodeName {
-			records[member.Name] = admission.PeerRecord{EncodingVersion: raftcmd.Version, KindVersions: kindVersions()}
-		}
-	}
-	raw, err := encodePeerRecords(records)
-	if err != nil {
-		return fmt.Errorf("encoding the peer records: %w", err)
-	}
-	return disk.ReplaceFile(filepath.Join(dir, peersFile), raw)
+	return resetIdentity(dir, checksummedLog, identity)
 }
 
 // ReadState loads the state from a backup whose last log entry has the given index. scratchDir must be an

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -46,5 +47,25 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 				t.Fatalf("round %d: %v", round, err)
 			}
 		}
+	})
+}
+
+func TestFullLeaderSkipsVoterThatIsDown(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newStoppedCluster(t, 3, nil)
+		var usedPercents [3]atomic.Int64
+		usedPercents[1].Store(30) // node 2 has the most space
+		for i := range c.configs {
+			c.configs[i].StatDisk = func(string) (disk.Space, error) {
+				return disk.Space{UsedPercent: float64(usedPercents[i].Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
+			}
+			c.start(i)
+		}
+		c.makeLeader(0)
+		time.Sleep(2 * statusInterval)
+		c.kill(2)
+		usedPercents[0].Store(92)
+		eventually(t, "node 1 as the leader", c.nodes[1].IsServingAsLeader)
+		c.mustPropose(acceptCallCommands(1, nil))
 	})
 }

@@ -8,11 +8,12 @@
 //   - Heartbeats are handled concurrently with the main loop, even if they depose a leader. See SetHeartbeatHandler.
 //   - Replication to an unreachable follower backs off for up to 10 s. See GuardedTransport.AppendEntries.
 //   - A pipeline blocks forever after a rejected request. See guardedPipeline.
+//   - A follower rejects a repetition of the first entries after its snapshot. See matchAgainstSnapshot.
 //   - Requests are limited by entry count, not by size. See GuardedTransport.extendBatch.
 //   - VerifyLeader accepts responses to requests that were sent before it was called. See Confirmations.
 //   - An idle leader resends its commit index every 50 to 100 ms. See repeatFilter.
 //   - An idle leader wakes up separately for each follower's timers. See Pacer.
 //
-// One more workaround, for the bounded queue of VerifyLeader calls, is sharedLeaderChecks in package
-// raftnode.
+// Package raftnode has two more workarounds: sharedLeaderChecks for the bounded queue of VerifyLeader calls, and
+// handOver for a leadership transfer that never ends.
 package transport

@@ -42,8 +42,12 @@ type GuardedTransport struct {
 	// LogStore supplies further entries to add to outgoing AppendEntries requests, so that a lagging follower
 	// catches up faster. Set it before Raft starts.
 	LogStore raft.LogStore
+	// Snapshots holds this node's latest snapshot. Set it before Raft starts.
+	Snapshots raft.SnapshotStore
 	// Confirmations tracks the followers' acknowledgements of this node's leadership.
 	Confirmations Confirmations
+	// StoredIndexes tracks how much of the log each follower has.
+	StoredIndexes StoredIndexes
 	// Pacer saves CPU while the leader is idle: it lowers the heartbeat rate to TicksPerTimeout per election
 	// timeout, and makes the heartbeats to all followers go out together.
 	Pacer Pacer
@@ -100,6 +104,9 @@ func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 			if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
 				rpc.Respond(response, err)
 				continue
+			}
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				g.matchAgainstSnapshot(req)
 			}
 			select {
 			case g.incoming <- rpc:
@@ -190,6 +197,7 @@ func (g *GuardedTransport) AppendEntries(
 		})
 		if err == nil {
 			g.Confirmations.Record(string(id), sentAt, req.Term, resp.Term)
+			g.StoredIndexes.record(string(id), req, resp)
 		} else {
 			g.failedRequests.Add(1)
 		}

@@ -22,19 +22,18 @@ type Pacer struct {
 	interval         time.Duration // time between two ticks
 	heartbeatDelayed notify.Signal // a heartbeat is waiting for its tick
 
-	mu               sync.Mutex    // guards the fields below
-	pendingReads     int           // reads waiting for a leadership confirmation
-	pendingTransfers int           // leadership transfers in progress
-	lastIndex        uint64        // index of the last entry passed to the log
-	readerArrived    chan struct{} // closed by BeginRead; nil if there are no waiters
-	logChanged       chan struct{} // closed by NoteAppend and BeginTransfer; nil if there are no waiters
+	mu            sync.Mutex    // guards the fields below
+	pendingReads  int           // reads waiting for a leadership confirmation
+	lastIndex     uint64        // index of the last entry passed to the log
+	readerArrived chan struct{} // closed by BeginRead; nil if there are no waiters
+	logChanged    chan struct{} // closed by NoteAppend; nil if there are no waiters
 }
 
 // TickInterval returns the time between two ticks, which is the heartbeat interval of an idle leader.
 func (p *Pacer) TickInterval() time.Duration { return p.interval }
 
 // DelayedMessages reports whether a heartbeat has been delayed since the last read began, and whether a
-// repeat has been delayed since the last append or transfer. Tests use it to wait for an idle leader.
+// repeat has been delayed since the last append. Tests use it to wait for an idle leader.
 func (p *Pacer) DelayedMessages() (heartbeat, repeat bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -43,24 +42,15 @@ func (p *Pacer) DelayedMessages() (heartbeat, repeat bool) {
 
 // BeginRead lets heartbeats go out without delay until done is called. A linearizable read calls it, because
 // it must wait until a majority has confirmed the leadership by responding.
-func (p *Pacer) BeginRead() (done func()) { return p.suspendDelays(&p.pendingReads, &p.readerArrived) }
-
-// BeginTransfer keeps delayRepeat from blocking during a leadership transfer, until done is called.
-func (p *Pacer) BeginTransfer() (done func()) {
-	return p.suspendDelays(&p.pendingTransfers, &p.logChanged)
-}
-
-// suspendDelays increments counter until done is called, and releases the messages that are waiting for
-// event.
-func (p *Pacer) suspendDelays(counter *int, event *chan struct{}) (done func()) {
+func (p *Pacer) BeginRead() (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	*counter++
-	signalEvent(event)
+	p.pendingReads++
+	signalEvent(&p.readerArrived)
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		*counter--
+		p.pendingReads--
 	}
 }
 
@@ -102,9 +92,9 @@ func (p *Pacer) TriggerHeartbeats(ctx context.Context, trigger func()) {
 }
 
 // delayRepeat blocks until the next tick, and reports whether the leader stayed idle until then. It returns
-// false as soon as the log has an entry above index, a leadership transfer begins, or stop is closed.
+// false as soon as the log has an entry above index, or stop is closed.
 func (p *Pacer) delayRepeat(stop <-chan struct{}, index uint64) bool {
-	logChanged := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index || p.pendingTransfers > 0 })
+	logChanged := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index })
 	return logChanged != nil && waitForTick(notify.NextAligned(time.Now(), p.interval), logChanged, stop)
 }
 
@@ -135,7 +125,7 @@ func waitForTick(tickAt time.Time, event, stop <-chan struct{}) bool {
 	return false
 }
 
-// signalEvent wakes everyone who waits on the channel from eventChan. The caller holds Pacer.mu.
+// signalEvent wakes everyone who waits on the channel. The caller holds the mutex that guards it.
 func signalEvent(event *chan struct{}) {
 	if *event != nil {
 		close(*event)

@@ -88,7 +88,7 @@ func TestRepeatIsDelayedUntilLogGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, stop := &Pacer{interval: testTick}, make(chan struct{})
 		// index is the last log index when the repeat was made. NoteAppend tells the Pacer of a new last
-		// index. BeginTransfer announces a leadership transfer, and returns the function that ends it.
+		// index.
 		delayRepeatAt := func(index uint64, wantReachedTick bool) func() {
 			return func() {
 				if got := p.delayRepeat(stop, index); got != wantReachedTick {
@@ -100,13 +100,6 @@ func TestRepeatIsDelayedUntilLogGrows(t *testing.T) {
 		wantDelay(t, "nothing happens", measureDelay(delayRepeatAt(7, true), nil), untilNextTick)
 		wantDelay(t, "an entry is appended", measureDelay(delayRepeatAt(7, false), func() { p.NoteAppend(8) }), smallDelay)
 		wantDelay(t, "an entry was appended before", measureDelay(delayRepeatAt(7, false), nil), 0)
-		endFuncs := make(chan func(), 1)
-		wantDelay(t, "a transfer begins", measureDelay(delayRepeatAt(8, false), func() {
-			endFuncs <- p.BeginTransfer()
-		}), smallDelay)
-		wantDelay(t, "a transfer is in progress", measureDelay(delayRepeatAt(8, false), nil), 0)
-		(<-endFuncs)()
-		wantDelay(t, "a transfer has failed", measureDelay(delayRepeatAt(8, true), nil), untilNextTick)
 		wantDelay(t, "the pipeline ends", measureDelay(delayRepeatAt(8, false), func() { close(stop) }), smallDelay)
 	})
 }

@@ -106,6 +106,7 @@ func (p *guardedPipeline) forwardResponses() {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
 			p.transport.Confirmations.Record(string(p.follower), future.Start(), future.Request().Term, future.Response().Term)
+			p.transport.StoredIndexes.record(string(p.follower), future.Request(), future.Response())
 			accepted := future.Response().Success
 			select {
 			case p.responses <- future:
