@@ -75,6 +75,8 @@ type Config struct {
 	EnableProfiling      bool          // serve pprof on the admin listener
 	HousekeepingInterval time.Duration // how often retention limits are enforced; 0 selects the default
 	Log                  *slog.Logger
+
+	adjustNode func(*raftnode.Config) // lets tests change what has no setting
 }
 
 // App is one queue node. New creates it and opens its listeners, and Run serves them.

@@ -71,6 +71,14 @@ func (c *cluster) mustRunCommand(args ...string) string {
 // startJoiningNode starts a node that waits for `queue add`.
 func (c *cluster) startJoiningNode(name string, configure ...func(*Config)) *testNode {
 	c.t.Helper()
+	node := c.startNode(c.configureJoiningNode(name, configure...))
+	c.nodes = append(c.nodes, node)
+	return node
+}
+
+// configureJoiningNode adds a node to c.members, and returns its configuration.
+func (c *cluster) configureJoiningNode(name string, configure ...func(*Config)) Config {
+	c.t.Helper()
 	// One address each for Raft, the API, and the routes (the connections between the nodes' message buses).
 	addresses := testkit.FreeAddresses(c.t, 3)
 	c.members = append(c.members, Member{
@@ -99,9 +107,7 @@ func (c *cluster) startJoiningNode(name string, configure ...func(*Config)) *tes
 	for _, f := range configure {
 		f(&config)
 	}
-	r := c.startNode(config)
-	c.nodes = append(c.nodes, r)
-	return r
+	return config
 }
 
 func (c *cluster) nodeByName(name string) *testNode {

@@ -50,7 +50,7 @@ func (a *App) startBus(ctx context.Context, linkTLS linkTLSConfigs) (err error) 
 
 func (a *App) openNode() (err error) {
 	c := a.config
-	a.node, err = raftnode.Open(raftnode.Config{
+	config := raftnode.Config{
 		Name:            c.Name,
 		Members:         c.raftMembers(),
 		JoinExisting:    c.Join,
@@ -64,7 +64,11 @@ func (a *App) openNode() (err error) {
 		DiskLimits:      c.diskLimits(),
 		// Rejoin is set for a node that has lost its data. It is the ID of the cluster to copy the data from.
 		RejoinClusterID: c.Rejoin,
-	})
+	}
+	if c.adjustNode != nil {
+		c.adjustNode(&config)
+	}
+	a.node, err = raftnode.Open(config)
 	if err != nil {
 		return fmt.Errorf("opening the raft node: %w", err)
 	}

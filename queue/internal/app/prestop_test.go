@@ -41,7 +41,10 @@ func (c *cluster) expectPreStopAtOnce(situation string, node *testNode) {
 func TestPreStopOfSingleNodeDoesNotWait(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.expectPreStopAtOnce("a single node", c.waitForLeader())
+		node := c.waitForLeader()
+		c.expectPreStopAtOnce("a single node", node)
+		c.stopNode(node)
+		c.expectPreStopAtOnce("a node that is not running", node)
 	})
 }
 

@@ -143,7 +143,8 @@ type nodeStatus struct {
 	response *wire.NodeResponse // nil if err is set
 	err      error
 
-	isStopping bool // see rpc.HeaderStopping
+	isStopping       bool   // see rpc.HeaderStopping
+	notStoringReason string // see rpc.HeaderNotStoring
 }
 
 // queryAllNodes queries every known endpoint, and then the members that the responses list.
@@ -174,8 +175,22 @@ func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStat
 	if err != nil {
 		return nodeStatus{endpoint: endpoint, err: fmt.Errorf("querying %s: %w", endpoint, err)}
 	}
-	isStopping := response.Header().Get(rpc.HeaderStopping) == "true"
-	return nodeStatus{endpoint: endpoint, response: response.Msg, isStopping: isStopping}
+	return nodeStatus{
+		endpoint:         endpoint,
+		response:         response.Msg,
+		isStopping:       response.Header().Get(rpc.HeaderStopping) == "true",
+		notStoringReason: response.Header().Get(rpc.HeaderNotStoring),
+	}
+}
+
+// findNode returns the status of the named node. Its response is nil if the node has not responded.
+func findNode(statuses []nodeStatus, name string) nodeStatus {
+	for _, status := range statuses {
+		if status.response != nil && status.response.GetCluster().GetNode() == name {
+			return status
+		}
+	}
+	return nodeStatus{}
 }
 
 // findLeader returns the status of the leader. If several nodes claim leadership, the highest term wins.

@@ -26,9 +26,9 @@ Examples:
 `
 
 const removeHelp = `Remove nodes one at a time. A leader first transfers leadership to a remaining voter. The command
-is refused if a majority of the remaining voters does not respond. A removed node keeps running
-and reports that it is not ready: stop it and delete its data directory. If the command is
-interrupted, run it again to continue.
+is refused if a majority of the remaining voters does not respond, and waits until a majority of
+them stores entries. A removed node keeps running and reports that it is not ready: stop it and
+delete its data directory. If the command is interrupted, run it again to continue.
 
 Examples:
   queue remove queue-3 queue-4
@@ -40,13 +40,6 @@ that has not been used before.
 
 Examples:
   queue replace queue-1 queue-3=10.0.0.4
-`
-
-const transferHelp = `Transfer leadership to another voter. This takes a few milliseconds, and edges and scalers follow
-automatically.
-
-Examples:
-  queue transfer --to queue-1
 `
 
 func runAdd(ctx context.Context, inv *invocation) error {
@@ -190,6 +183,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 	voterCountChecked := false
 	for _, name := range names {
 		removalRequested := false
+		transfers := transferRequester{client: client, retryDelay: inv.electionWait()}
 		err := client.retryOnLeader(ctx, func(
 			ctx context.Context, leader wireconnect.AdminServiceClient, leaderInfo *wire.NodeResponse, statuses []nodeStatus,
 		) (bool, error) {
@@ -211,12 +205,14 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 				return true, nil
 			// GetNode is the name of the responding node, which here is the leader.
 			case leaderInfo.GetCluster().GetNode() == name:
-				successor, err := chooseSuccessor(leaderInfo, statuses, names)
-				if err != nil {
-					return true, err
+				successors := listSuccessors(leaderInfo, statuses, names)
+				if len(successors) == 0 {
+					return true, errors.New("it is the leader, and none of the remaining voters responds")
 				}
-				inv.printLine("transferring leadership from %s to %s", name, successor)
-				_, err = leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: successor}))
+				successor, err := transfers.request(ctx, leader, successors...)
+				if err == nil {
+					inv.printLine("transferring leadership from %s to %s", name, successor)
+				}
 				return false, err
 			}
 			removalRequested = true
@@ -252,25 +248,11 @@ func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bo
 	return nil
 }
 
-// chooseSuccessor returns the responding voter with the highest applied index among those that are not
-// leaving.
-func chooseSuccessor(leaderInfo *wire.NodeResponse, statuses []nodeStatus, namesToRemove []string) (string, error) {
-	successor, highestIndex := "", uint64(0)
-	for _, status := range statuses {
-		name := status.response.GetCluster().GetNode()
-		m := findMember(leaderInfo, name)
-		if status.response == nil || !m.GetVoter() || slices.Contains(namesToRemove, name) {
-			continue
-		}
-		if appliedIndex := status.response.GetCluster().GetAppliedIndex(); successor == "" || appliedIndex > highestIndex {
-			successor = name
-			highestIndex = appliedIndex
-		}
-	}
-	if successor == "" {
-		return "", errors.New("it is the leader, and none of the remaining voters responds")
-	}
-	return successor, nil
+// listSuccessors returns the responding voters that are not leaving.
+func listSuccessors(leaderInfo *wire.NodeResponse, statuses []nodeStatus, namesToRemove []string) []string {
+	return slices.DeleteFunc(voterNames(leaderInfo), func(name string) bool {
+		return findNode(statuses, name).response == nil || slices.Contains(namesToRemove, name)
+	})
 }
 
 func runReplace(ctx context.Context, inv *invocation) error {
@@ -313,35 +295,4 @@ func runReplace(ctx context.Context, inv *invocation) error {
 		return err
 	}
 	return inv.removeMembers(ctx, client, []string{oldName}, true)
-}
-
-func runTransfer(ctx context.Context, inv *invocation) error {
-	if err := inv.requireNoArgs(); err != nil {
-		return err
-	}
-	client, err := inv.newClient()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, inv.timeout)
-	defer cancel()
-	previousLeader := ""
-	return client.retryOnLeader(ctx, func(
-		ctx context.Context, leader wireconnect.AdminServiceClient, leaderInfo *wire.NodeResponse, _ []nodeStatus,
-	) (bool, error) {
-		currentLeader := leaderInfo.GetCluster().GetNode()
-		switch {
-		case inv.transferTarget == currentLeader:
-			inv.printLine("%s is the leader", currentLeader)
-			return true, nil
-		case inv.transferTarget == "" && previousLeader != "" && currentLeader != previousLeader:
-			inv.printLine("%s is the leader (previously %s)", currentLeader, previousLeader)
-			return true, nil
-		case len(voterNames(leaderInfo)) == 1:
-			return true, ExitError{ExitFailed, fmt.Errorf("%s is the only voter", currentLeader)}
-		}
-		previousLeader = currentLeader
-		_, err := leader.Transfer(ctx, newRequest(client, &wire.TransferRequest{To: inv.transferTarget}))
-		return false, err
-	})
 }

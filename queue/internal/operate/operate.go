@@ -194,7 +194,7 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "allow replacing a node in a cluster of fewer than three voters")
 	case "transfer":
 		f.StringVar(&inv.transferTarget, "to", "",
-			"`name` of the voter to make leader (default: the most up-to-date voter)")
+			"`name` of the voter to make leader (default: any voter that keeps up)")
 	case "backup":
 		f.BoolVar(&inv.force, "force", false, "replace FILE if it exists")
 		f.StringVar(&inv.namespace, "namespace", "", "Kubernetes `namespace` of SlimFaas (requires kubectl)")

@@ -2,10 +2,12 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
@@ -16,7 +18,7 @@ import (
 const preStopHelp = `Wait until the other voters are a majority without this node. Run it with the node's settings
 before you stop the node. The Helm chart and the manifests run it as the preStop hook.
 
-It returns at once if waiting cannot help: for a node that is no voter or does not respond, in a
+It returns at once if waiting cannot help: for a node that is no voter or is not running, in a
 cluster of one or two voters, and in one that has lost its majority. If several nodes run it at the
 same time, only as many proceed as the cluster can spare. The exit status is 1 if --wait runs out.
 
@@ -24,7 +26,7 @@ Examples:
   queue prestop --wait 45s
 `
 
-// electionWait returns how long prestop waits for a leader while a majority responds. Raft starts an election after up
+// electionWait returns how long a majority may take to elect a leader. Raft starts an election after up
 // to three timeouts, and may have to repeat it.
 func (s Settings) electionWait() time.Duration { return max(3*time.Second, 6*s.ElectionTimeout) }
 
@@ -35,50 +37,74 @@ func (s Settings) maxLeaderSilence() time.Duration { return max(2*time.Second, s
 type stopVerdict int
 
 const (
-	stopIsSafe       stopVerdict = iota // the others are a majority, unless one of them stops too
-	stopIsIrrelevant                    // waiting cannot help
+	stopIsSafe        stopVerdict = iota // the others are a majority, unless one of them stops too
+	stopIsIrrelevant                     // waiting cannot help
+	stopLosesMajority                    // or may do so, because the leader has not responded
+	// Failed queries can cause the next three, so they end the wait only if they last.
+	stopOfSilentNode
 	stopDuringElection
-	stopLosesMajority
+	stopWithoutMajority
 )
 
-// assessStop decides whether the node self may stop. A follower counts only if it has committed up to caughtUpIndex.
-func assessStop(statuses []nodeStatus, self string, caughtUpIndex uint64, maxLeaderSilence time.Duration) stopVerdict {
-	byName := map[string]nodeStatus{}
-	for _, status := range statuses {
-		if status.response != nil {
-			byName[status.response.GetCluster().GetNode()] = status
+// assessStop decides whether this node may stop. A follower counts only if it has committed up to caughtUpIndex.
+func (s Settings) assessStop(statuses []nodeStatus, caughtUpIndex uint64) stopVerdict {
+	own := findNode(statuses, s.Name).response
+	if own == nil {
+		if slices.ContainsFunc(statuses, nodeStatus.mayBeRunningUnseen) {
+			return stopOfSilentNode
 		}
+		return stopIsIrrelevant
 	}
 	leader, hasLeader := findLeader(statuses)
-	voters := voterNames(byName[self].response)
+	voters := voterNames(own)
 	if hasLeader {
 		voters = voterNames(leader.response) // a removed node may still list itself
 	}
 	majority := len(voters)/2 + 1
 	var responding, staying int
 	for _, name := range voters {
-		response := byName[name].response
-		if response == nil {
+		status := findNode(statuses, name)
+		if status.response == nil {
 			continue
 		}
 		responding++
-		silence := time.Duration(response.GetLastContactMs()) * time.Millisecond
-		isFollowing := silence >= 0 && silence < maxLeaderSilence && response.GetCluster().GetCommitIndex() >= caughtUpIndex
-		if name != self && isFollowing && !byName[name].isStopping {
+		silence := time.Duration(status.response.GetLastContactMs()) * time.Millisecond
+		isFollowing := silence >= 0 && silence < s.maxLeaderSilence() && status.checkKeepsUp(caughtUpIndex) == nil
+		if name != s.Name && isFollowing && !status.isStopping {
 			staying++
 		}
 	}
 	switch {
-	case byName[self].response == nil, !slices.Contains(voters, self), len(voters) == majority:
+	case !slices.Contains(voters, s.Name), len(voters) == majority:
 		return stopIsIrrelevant
-	case !hasLeader && responding < majority:
-		return stopIsIrrelevant
-	case !hasLeader:
-		return stopDuringElection
-	case staying < majority:
+	case hasLeader && staying >= majority:
+		return stopIsSafe
+	case hasLeader, own.GetCluster().GetLeader() != "":
 		return stopLosesMajority
+	case responding < majority && own.GetLastContactMs() > s.electionWait().Milliseconds():
+		return stopWithoutMajority
 	}
-	return stopIsSafe
+	return stopDuringElection
+}
+
+// mayBeRunningUnseen reports whether a query has failed without showing that no node listens at its endpoint.
+func (s nodeStatus) mayBeRunningUnseen() bool {
+	return s.err != nil && !errors.Is(s.err, syscall.ECONNREFUSED)
+}
+
+// isWaitInVain reports whether waiting cannot keep a majority. age is the time since the first of the consecutive
+// checks with this verdict, so it is 0 after a single one.
+func (s Settings) isWaitInVain(verdict stopVerdict, age time.Duration) bool {
+	switch verdict {
+	case stopOfSilentNode:
+		return age > maxMemberSilence
+	case stopDuringElection:
+		return age > s.electionWait()
+	case stopWithoutMajority:
+		return age > 0
+	default:
+		return verdict == stopIsIrrelevant
+	}
 }
 
 // runPreStop waits until the node may stop. The node announces its stop before the last check, and withdraws that if
@@ -95,19 +121,22 @@ func runPreStop(ctx context.Context, inv *invocation) error {
 	defer cancel()
 	var caughtUpIndex uint64 // the leader's commit index at the previous check
 	var isAnnounced bool
-	leaderSeenAt := time.Now()
+	var verdict stopVerdict
+	var verdictSince time.Time
 	for {
 		statuses := client.queryAllNodes(ctx)
 		if ctx.Err() != nil {
 			return fmt.Errorf("giving up (%w): the other voters lack a majority without %s", ctx.Err(), inv.Name)
 		}
-		verdict := assessStop(statuses, inv.Name, caughtUpIndex, inv.maxLeaderSilence())
+		now := time.Now()
+		if latest := inv.assessStop(statuses, caughtUpIndex); latest != verdict {
+			verdict, verdictSince = latest, now
+		}
 		if leader, ok := findLeader(statuses); ok {
 			caughtUpIndex = leader.response.GetCluster().GetCommitIndex()
-			leaderSeenAt = time.Now()
 		}
 		switch {
-		case verdict == stopIsIrrelevant, verdict == stopDuringElection && time.Since(leaderSeenAt) > inv.electionWait():
+		case inv.isWaitInVain(verdict, now.Sub(verdictSince)):
 			inv.printLine("%s may stop, because waiting would not keep a majority", inv.Name)
 			return nil
 		case verdict == stopIsSafe && isAnnounced:
@@ -115,7 +144,7 @@ func runPreStop(ctx context.Context, inv *invocation) error {
 			return nil
 		case verdict == stopIsSafe:
 			isAnnounced = client.announceStop(ctx, statuses, inv.Name, true) == nil
-		case isAnnounced:
+		case isAnnounced && verdict != stopOfSilentNode:
 			isAnnounced = false
 			_ = client.announceStop(ctx, statuses, inv.Name, false) // the announcement also expires
 		}
@@ -129,9 +158,8 @@ func runPreStop(ctx context.Context, inv *invocation) error {
 func (c *clusterClient) announceStop(ctx context.Context, statuses []nodeStatus, self string, isStopping bool) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	own := slices.IndexFunc(statuses, func(s nodeStatus) bool { return s.response.GetCluster().GetNode() == self })
 	request := newRequest(c, &wire.NodeRequest{})
 	request.Header().Set(rpc.HeaderStopping, strconv.FormatBool(isStopping))
-	_, err := c.adminClient(statuses[own].endpoint).Node(ctx, request)
+	_, err := c.adminClient(findNode(statuses, self).endpoint).Node(ctx, request)
 	return err
 }

@@ -17,8 +17,8 @@ import (
 
 const statusHelp = `Query every member and print one line for each. LAG is the number of log entries that a node is
 behind, and CONTACT is the time since a follower last heard from the leader. The exit status is 3
-if there is no leader, a member does not respond, the leader cannot reach a follower, or a
-membership change is not committed.
+if there is no leader, a member does not respond, the leader cannot reach a follower, a voter
+stores no entries or is more than a second behind, or a membership change is not committed.
 
 The first line ends with the format that a release must support to read the data. Before a
 rollback, compare it with the table in the upgrade guide.
@@ -102,7 +102,7 @@ type memberStatus struct {
 	DeadLetters     uint64 `json:"Dead"`
 	Version         string `json:"Version"`
 	ClockSkewMs     int64  `json:"ClockSkewMs,omitempty"` // offset from the other nodes; 0 if within tolerance
-	// Error says why the node could not be queried, or that the leader cannot reach it.
+	// Error says why the node could not be queried, or why it does not follow the leader.
 	Error string `json:"Error,omitempty"`
 
 	hasResponded bool
@@ -179,9 +179,16 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 			row.UnfinishedCalls, row.DeadLetters = n.GetUnfinished(), n.GetDead()
 			row.LagEntries = max(0, int64(summary.CommitIndex)-int64(n.GetCluster().GetCommitIndex()))
 			row.hasResponded = true
-			if hasLeader && row.Name != summary.Leader && isCutOff(m, n) {
-				row.Error = errUnreachable.Error()
-				problems = append(problems, fmt.Errorf("%s: %w", m.GetName(), errUnreachable))
+			var err error
+			switch {
+			case hasLeader && row.Name != summary.Leader && isCutOff(m, n):
+				err = errUnreachable
+			case hasLeader && m.GetVoter():
+				err = findNode(statuses, row.Name).checkKeepsUp(summary.CommitIndex)
+			}
+			if err != nil {
+				row.Error = err.Error()
+				problems = append(problems, fmt.Errorf("%s: %w", m.GetName(), err))
 			}
 		} else {
 			err := errorsByAddress[m.GetApiAddress()]
@@ -228,7 +235,9 @@ func runStatus(ctx context.Context, inv *invocation) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, inv.timeout)
 	defer cancel()
-	summary, response, statusErr := summarizeCluster(client.queryAllNodes(ctx))
+	statuses := client.queryAllNodes(ctx)
+	client.resampleLaggingVoters(ctx, statuses)
+	summary, response, statusErr := summarizeCluster(statuses)
 	if response == nil {
 		return statusErr
 	}

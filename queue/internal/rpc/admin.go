@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -24,7 +25,7 @@ const (
 	membershipChangeTimeout = 10 * time.Second
 	// A non-voter has caught up when it is at most maxCatchUpLag entries behind in each of catchUpChecks
 	// checks, catchUpInterval apart.
-	maxCatchUpLag   = 256
+	maxCatchUpLag   = raftnode.MaxCatchUpLag
 	catchUpChecks   = 10
 	catchUpInterval = 100 * time.Millisecond
 	// peerQueryTimeout limits one request to another node.
@@ -34,6 +35,9 @@ const (
 	// backupChunkSize is how many bytes of a backup are sent per message.
 	backupChunkSize = 256 << 10
 )
+
+// HeaderNotStoring holds, in a response to AdminService.Node, the reason why the node stores no entries, if any.
+const HeaderNotStoring = "Slimfaas-Not-Storing"
 
 // ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
 var ErrMembershipChanged = errors.New("the membership changed concurrently")
@@ -78,9 +82,12 @@ type Snapshot struct {
 type Cluster interface {
 	Membership() Membership
 	ChangeMembership(ctx context.Context, c MembershipChange) error
-	// TransferTo transfers the leadership to the named voter or, if name is empty, to the most up-to-date
-	// one.
+	// TransferTo transfers the leadership to the named voter or, if name is empty, to any that can lead.
 	TransferTo(ctx context.Context, name string) error
+	// CheckFollower returns an error unless the named member may vote and stores the leader's entries.
+	CheckFollower(ctx context.Context, name string) error
+	// NotStoringReason returns the reason why this node stores no entries, or "" if it does.
+	NotStoringReason() string
 	// Backup returns a snapshot that includes everything committed before the call.
 	Backup(ctx context.Context) (*Snapshot, error)
 	// DataFormat returns what a release must support to start on this node's directory.
@@ -146,6 +153,9 @@ func (a *Admin) Node(
 	})
 	response := connect.NewResponse(resp)
 	a.stopping.exchange(r.Header(), response.Header())
+	if reason := a.config.Cluster.NotStoringReason(); reason != "" {
+		response.Header().Set(HeaderNotStoring, reason)
+	}
 	return response, nil
 }
 
@@ -224,7 +234,7 @@ func (a *Admin) PromoteMember(
 }
 
 // checkCaughtUp returns an error unless member keeps up with the log. It polls the member itself, because the
-// Raft library does not expose a follower's progress.
+// leader does not know how much a follower has applied.
 func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
@@ -250,7 +260,13 @@ func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 			return ctx.Err()
 		}
 	}
-	return nil
+	return a.checkFollower(ctx, member)
+}
+
+func (a *Admin) checkFollower(ctx context.Context, member *wire.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
+	defer cancel()
+	return a.config.Cluster.CheckFollower(ctx, member.GetName())
 }
 
 // queryMember fetches a member's cluster status, and verifies that the expected node responded.
@@ -286,7 +302,7 @@ func (a *Admin) RemoveMember(
 	}
 	if member.GetVoter() && !r.Msg.GetForce() {
 		if err := a.checkQuorumWithout(ctx, m.Members, member.GetName()); err != nil {
-			return nil, connect.NewError(connect.CodeFailedPrecondition, err)
+			return nil, err
 		}
 	}
 	return a.applyChange(ctx, MembershipChange{
@@ -296,28 +312,36 @@ func (a *Admin) RemoveMember(
 	})
 }
 
-// checkQuorumWithout returns an error if the voters other than excludedName have no live majority.
+// checkQuorumWithout returns an RPC error unless a majority of the voters other than excludedName stores entries. The
+// error invites a retry if enough of them respond, because they may catch up.
 func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, excludedName string) error {
-	voters, alive := 0, 0
-	var unreachable []error
+	voters := 0
+	var unreachable, notStoring []error
 	for _, m := range members {
 		if !m.GetVoter() || m.GetName() == excludedName {
 			continue
 		}
 		voters++
 		if m.GetName() == a.config.Name {
-			alive++
-		} else if _, err := a.queryMember(ctx, m); err == nil {
-			alive++
-		} else {
+			continue
+		}
+		if _, err := a.queryMember(ctx, m); err != nil {
 			unreachable = append(unreachable, err)
+		} else if err := a.checkFollower(ctx, m); err != nil {
+			notStoring = append(notStoring, err)
 		}
 	}
-	if alive > voters/2 {
-		return nil
+	alive := voters - len(unreachable)
+	if alive <= voters/2 {
+		return connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf(
+			"without %s only %d of %d voters would be alive: %w", excludedName, alive, voters, errors.Join(unreachable...)))
 	}
-	return fmt.Errorf("without %s only %d of %d voters would be alive: %w",
-		excludedName, alive, voters, errors.Join(unreachable...))
+	if storing := alive - len(notStoring); storing <= voters/2 {
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf(
+			"without %s only %d of %d voters would store entries: %w",
+			excludedName, storing, voters, errors.Join(notStoring...)))
+	}
+	return nil
 }
 
 // Transfer transfers the leadership to another voter.
