@@ -372,6 +372,22 @@ tests:
           - {labels: '{namespace="shop", instance="queue-1"}', value: 1}
           - {labels: '{namespace="wiki", instance="edge-0"}', value: 1}
 
+  - name: two installations of one node have the same labels as one of three
+    interval: 15s
+    input_series:
+      - {series: 'slimfaas_bus_peers{instance="attic"}', values: 0x30}
+      - {series: 'slimfaas_queue_members{instance="attic"}', values: 1x30}
+      - {series: 'slimfaas_bus_peers{instance="cellar"}', values: 0x30}
+      - {series: 'slimfaas_queue_members{instance="cellar"}', values: 1x30}
+      - {series: 'slimfaas_bus_peers{instance="queue-0"}', values: 2x30}
+      - {series: 'slimfaas_queue_members{instance="queue-0"}', values: 3x30}
+      - {series: 'slimfaas_bus_peers{instance="queue-1"}', values: 2x30}
+      - {series: 'slimfaas_queue_members{instance="queue-1"}', values: 3x30}
+      - {series: 'slimfaas_bus_peers{instance="queue-2"}', values: 2x30}
+      - {series: 'slimfaas_queue_members{instance="queue-2"}', values: 3x30}
+    alert_rule_test:
+      - {alertname: SlimFaasBusLinkDown, eval_time: 6m, exp_alerts: []}
+
   - name: two edges report a failing function, and other problems are brief or have their own alert
     interval: 15s
     input_series:

@@ -49,9 +49,11 @@ groups:
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       # Each queue node should have a link to every other node that is up, and each edge a link to one of them.
+      # A cluster's only member has no links, even if other installations have the same labels.
       - alert: SlimFaasBusLinkDown
         expr: |
-          slimfaas_bus_peers < on (namespace, job) group_left () count by (namespace, job) (slimfaas_bus_peers) - 1
+          (slimfaas_bus_peers unless slimfaas_queue_members == 1) < on (namespace, job) group_left ()
+            count by (namespace, job) (slimfaas_bus_peers unless slimfaas_queue_members == 1) - 1
           or
           slimfaas_edge_bus_connected == 0 and on (namespace) slimfaas_bus_peers
         for: 5m

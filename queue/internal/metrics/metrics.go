@@ -36,6 +36,7 @@ type Node interface {
 	// its distance from a trusted clock. Unlike ClockSkews, it may include this node.
 	SkewedClocks() map[string]time.Duration
 	Name() string
+	Members() []raftnode.Member
 	// DiskStatus returns the usage, level and effective limits of the data disk.
 	DiskStatus() disk.Status
 	// WriteStallDuration returns the duration of a disk write that is taking too long, or 0 if there is none.
@@ -195,6 +196,7 @@ var (
 	writeStallSeconds = newDesc("slimfaas_queue_write_hanging_seconds",
 		"Duration of a currently stalled write to the data directory, in seconds, or 0 if there is none.")
 	takesPartInElections = newDesc("slimfaas_queue_votes", "1 if this node votes in elections, otherwise 0.")
+	memberCount          = newDesc("slimfaas_queue_members", "Members of this node's cluster, whether they are up or not.")
 
 	busPeers         = newDesc("slimfaas_bus_peers", "Queue nodes with an open message bus route to this node.")
 	busClients       = newDesc("slimfaas_bus_clients", "Open client connections to this node's message bus.")
@@ -352,6 +354,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(writeStallSeconds, c.sources.Node.WriteStallDuration().Seconds())
 	voting, _ := c.sources.Node.VotingStatus()
 	gauge(takesPartInElections, boolToFloat(voting))
+	gauge(memberCount, float64(len(c.sources.Node.Members())))
 	gauge(busPeers, float64(len(c.sources.BusServer.ConnectedPeerNames())))
 	gauge(busClients, float64(c.sources.BusServer.ClientCount()))
 	counter(busSlowConsumers, uint64(max(0, c.sources.BusServer.SlowConsumerCount())))
