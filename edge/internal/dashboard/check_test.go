@@ -54,6 +54,25 @@ func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 	})
 }
 
+func TestElectedLeaderThatDoesNotServeIsNoLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		collector := newCollector()
+		collector.Queue = fakeQueue{cluster: func(context.Context) (*wire.ClusterResponse, error) {
+			return &wire.ClusterResponse{Leader: "queue-0"}, nil
+		}}
+		checker := dashboard.NewHealthChecker(collector)
+		go checker.Run(t.Context())
+		issues, _ := checker.Issues(t.Context())
+		if len(issues) != 1 {
+			t.Fatalf("issues = %+v, want one", issues)
+		}
+		if got := issues[0].Kind; got != health.NoQueueLeader {
+			t.Errorf("kind = %s, want %s", got, health.NoQueueLeader)
+		}
+	})
+}
+
 func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -171,6 +171,9 @@ func (c *Collector) pollQueue(parent context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.queuePolledAt, c.queueLeader = time.Now(), cluster.GetLeader()
+	if err != nil { // the nodes also name a leader that is elected, but does not serve
+		c.queueLeader = ""
+	}
 	if n := len(cluster.GetMembers()); n > 0 {
 		c.queueNodeCount = n
 	}

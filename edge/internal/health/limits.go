@@ -10,9 +10,6 @@ import (
 // KeysFilling is the kind of note about idempotency keys that are running out.
 const KeysFilling Kind = "keys-filling"
 
-const keysRemedy = "Raise QUEUE_MAX_IDEMPOTENCY_KEYS and the memory of the queue nodes, or send Idempotency-Key only " +
-	"with requests that must not be repeated. Each key is kept for 24 hours."
-
 // findReachedLimits reports the limits of the queue that have recently refused requests, with one issue per function.
 func findReachedLimits(limits []*wire.LimitReport, suggest wire.Suggester) (issues []Issue) {
 	indexOf := map[string]int{}
@@ -54,7 +51,7 @@ func DescribeScarceKeys(limits []*wire.LimitReport) (notes []Issue) {
 			Function: l.GetFunction(),
 			Text:     fmt.Sprintf("%d%% of %s is used.", percent, describeLimit(l)),
 			Reason:   describeLargestUser(l) + "At the limit, requests with a new key get 429.",
-			Remedy:   keysRemedy,
+			Remedy:   keysRemedy(l),
 		})
 	}
 	return notes
@@ -116,5 +113,14 @@ func limitRemedy(l *wire.LimitReport, suggest wire.Suggester) string {
 	case wire.QueueLimit_QUEUE_LIMIT_UPLOADS: // they are no calls yet, so there is no backlog to show
 		return "Send fewer large bodies at once, or raise QUEUE_MAX_UPLOAD_BYTES if the queue's disks have the space."
 	}
-	return keysRemedy
+	return keysRemedy(l)
+}
+
+func keysRemedy(l *wire.LimitReport) string {
+	retention := "24 hours"
+	if l.GetLimit() == wire.QueueLimit_QUEUE_LIMIT_DATA_KEYS {
+		retention = "10 minutes"
+	}
+	return "Raise QUEUE_MAX_IDEMPOTENCY_KEYS and the memory of the queue nodes, or send Idempotency-Key only " +
+		"with requests that must not be repeated. Each key is kept for " + retention + "."
 }

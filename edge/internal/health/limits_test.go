@@ -73,3 +73,15 @@ func TestScarceKeysAreOnlyANote(t *testing.T) {
 		t.Errorf("notes = %+v, want %q", notes, want)
 	}
 }
+
+func TestRemedyNamesTheRetentionOfItsKeys(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[wire.QueueLimit]string{
+		wire.QueueLimit_QUEUE_LIMIT_KEYS:      "kept for 24 hours",
+		wire.QueueLimit_QUEUE_LIMIT_DATA_KEYS: "kept for 10 minutes",
+	} {
+		if got := keysRemedy(&wire.LimitReport{Limit: limit}); !strings.Contains(got, want) {
+			t.Errorf("remedy for %v = %q, want it to contain %q", limit, got, want)
+		}
+	}
+}
