@@ -33,7 +33,7 @@ type addedNode struct {
 	cmd          *exec.Cmd
 	DataDir      string
 	adminAddress string // address of the admin listener
-	env          []string
+	Env          []string
 }
 
 // NewQueueAdmin returns a QueueAdmin for c. The nodes that it starts are stopped when the test ends.
@@ -82,6 +82,14 @@ func (a *QueueAdmin) MustRun(args ...string) string {
 // returns the node's QUEUE_MEMBERS entry.
 func (a *QueueAdmin) StartNewNode(name string) string {
 	a.t.Helper()
+	memberEntry := a.ConfigureNewNode(name)
+	a.LaunchNode(name)
+	return memberEntry
+}
+
+// ConfigureNewNode is like StartNewNode, but leaves the start to LaunchNode.
+func (a *QueueAdmin) ConfigureNewNode(name string) string {
+	a.t.Helper()
 	addrs := testkit.FreeAddresses(a.t, 5)
 	port := func(i int) string { return strings.TrimPrefix(addrs[i], "127.0.0.1:") }
 	memberEntry := fmt.Sprintf("%s=127.0.0.1:%s:%s:%s", name, port(0), port(1), port(2))
@@ -89,13 +97,12 @@ func (a *QueueAdmin) StartNewNode(name string) string {
 	a.AddedNodes[name] = &addedNode{
 		DataDir:      a.t.TempDir(),
 		adminAddress: addrs[4],
-		env: append(a.c.Env(),
+		Env: append(a.c.Env(),
 			"QUEUE_NAME="+name, "QUEUE_JOIN=true", "QUEUE_MEMBERS="+strings.Join(a.MemberEntries,
 				","), "QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"),
 			"QUEUE_RAFT_ADDRESS="+addrs[0], "QUEUE_API_ADDRESS="+addrs[1], "QUEUE_ROUTES_ADDRESS="+
 				addrs[2], "QUEUE_BUS_ADDRESS="+addrs[3], "QUEUE_ADMIN_ADDRESS="+addrs[4], "LOG_FORMAT=text"),
 	}
-	a.LaunchNode(name)
 	return memberEntry
 }
 
@@ -110,13 +117,21 @@ func (a *QueueAdmin) LaunchNode(name string) {
 	}
 	defer logFile.Close()
 	node.cmd = exec.Command(filepath.Join(cluster.Bin(), "queue"))
-	node.cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.DataDir)
+	node.cmd.Env = append(node.Env, "QUEUE_DATA_DIR="+node.DataDir)
 	node.cmd.Stdout = logFile
 	node.cmd.Stderr = logFile
 	node.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := node.cmd.Start(); err != nil {
 		a.t.Fatal(err)
 	}
+}
+
+// NodeProcess returns the process of an added node, or nil before its launch and after its stop.
+func (a *QueueAdmin) NodeProcess(name string) *os.Process {
+	if cmd := a.AddedNodes[name].cmd; cmd != nil {
+		return cmd.Process
+	}
+	return nil
 }
 
 // StopNode stops an added node with SIGTERM. It does nothing for other nodes.
@@ -239,7 +254,7 @@ func (a *QueueAdmin) RunOnDataDir(name string, args ...string) error {
 	a.t.Helper()
 	node := a.AddedNodes[name]
 	cmd := exec.CommandContext(a.t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.DataDir)
+	cmd.Env = append(node.Env, "QUEUE_DATA_DIR="+node.DataDir)
 	out, err := cmd.CombinedOutput()
 	a.t.Logf("queue %s on %s: %v\n%s", strings.Join(args, " "), name, err, out)
 	return err
