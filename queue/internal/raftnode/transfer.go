@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
 // TransferToAnyVoter transfers leadership to another member. It returns nil if this node is not the leader or is the
@@ -105,6 +107,9 @@ func (n *Node) handOver(ctx context.Context, successor string, term uint64) erro
 	n.transport.StoredIndexes.Await(catchUpCtx, successor, term, n.raft.LastIndex())
 	if catchUpCtx.Err() != nil {
 		return fmt.Errorf("%s has not stored the last entries in time", successor)
+	}
+	if n.addresses.suffrageOf(successor) != admission.Voter {
+		return fmt.Errorf("%s is not a voter", successor) // it may have been removed since it was chosen
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, n.config.ElectionTimeout)
