@@ -179,7 +179,8 @@ func (c *faultyCluster) stop() {
 }
 
 func (c *faultyCluster) isMember() bool {
-	return slices.ContainsFunc(c.waitForLeader().node.Members(), func(m raftnode.Member) bool { return m.Name == "faulty" })
+	members := c.waitForLeader().node.Members()
+	return slices.ContainsFunc(members, func(m raftnode.Member) bool { return m.Name == "faulty" })
 }
 
 func (c *faultyCluster) kill() {
