@@ -47,6 +47,9 @@ func TestNoCommandReliesOnVoterWithFullDisk(t *testing.T) {
 		c.usedPercent.Store(86)
 		c.expectFailure("transfer --to faulty --wait 3s", operate.ExitFailed, "would reject calls")
 		c.mustRunCommand("status")
+		c.fillDisk()
+		c.stopNode(c.nodeByName("healthy"))
+		c.expectPreStopAtOnce("a node that stores nothing", c.nodeByName("faulty"))
 	})
 }
 

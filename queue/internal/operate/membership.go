@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -248,11 +249,15 @@ func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bo
 	return nil
 }
 
-// listSuccessors returns the responding voters that are not leaving.
+// listSuccessors returns the responding voters that are not leaving. The one with the highest applied index comes
+// first, because a leader of an older release refuses none.
 func listSuccessors(leaderInfo *wire.NodeResponse, statuses []nodeStatus, namesToRemove []string) []string {
-	return slices.DeleteFunc(voterNames(leaderInfo), func(name string) bool {
+	names := slices.DeleteFunc(voterNames(leaderInfo), func(name string) bool {
 		return findNode(statuses, name).response == nil || slices.Contains(namesToRemove, name)
 	})
+	applied := func(name string) uint64 { return findNode(statuses, name).response.GetCluster().GetAppliedIndex() }
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(applied(b), applied(a)) })
+	return names
 }
 
 func runReplace(ctx context.Context, inv *invocation) error {

@@ -18,9 +18,10 @@ import (
 const preStopHelp = `Wait until the other voters are a majority without this node. Run it with the node's settings
 before you stop the node. The Helm chart and the manifests run it as the preStop hook.
 
-It returns at once if waiting cannot help: for a node that is no voter or is not running, in a
-cluster of one or two voters, and in one that has lost its majority. If several nodes run it at the
-same time, only as many proceed as the cluster can spare. The exit status is 1 if --wait runs out.
+It returns at once if waiting cannot help: for a node that is no voter, stores no entries or is not
+running, in a cluster of one or two voters, and in one that has lost its majority. If several nodes
+run it at the same time, only as many proceed as the cluster can spare. The exit status is 1 if
+--wait runs out.
 
 Examples:
   queue prestop --wait 45s
@@ -75,7 +76,7 @@ func (s Settings) assessStop(statuses []nodeStatus, caughtUpIndex uint64) stopVe
 		}
 	}
 	switch {
-	case !slices.Contains(voters, s.Name), len(voters) == majority:
+	case !slices.Contains(voters, s.Name), len(voters) == majority, findNode(statuses, s.Name).notStoringReason != "":
 		return stopIsIrrelevant
 	case hasLeader && staying >= majority:
 		return stopIsSafe
