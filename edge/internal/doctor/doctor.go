@@ -93,6 +93,9 @@ func (d *Doctor) Diagnose(ctx context.Context, program string) []health.Check {
 		scalers = d.queryBus(ctx, health.Scaler, scalerNames, wire.SubjectExplain, request, &wire.ExplainResponse{})
 	})
 	requests.Wait()
+	if in.StoredStateUnknown { // the nodes also name a leader that is elected, but does not serve
+		in.QueueLeader = ""
+	}
 
 	in.Processes = slices.Concat([]health.Process{{Program: health.Edge, Name: own.GetName(), Status: own}},
 		edges, nodes, scalers)
