@@ -5,6 +5,7 @@ package app
 import (
 	"context"
 	"log/slog"
+	"net"
 	"os"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
+	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
@@ -89,6 +91,7 @@ type App struct {
 	waker          *wake.Waker
 	loadReporter   *load.Reporter
 	replicaPool    *upstream.Pool // connections to replicas
+	addressGuard   *staleaddr.Guard
 	forwarder      *proxy.Forwarder
 	asyncDeliverer *async.Deliverer
 	eventPublisher *events.Publisher
@@ -158,7 +161,8 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		return nil, err
 	}
 	a.functions = replica.NewSet(a.loadTracker)
-	a.replicaPool = upstream.New()
+	a.addressGuard = a.newAddressGuard()
+	a.replicaPool = upstream.NewGuarded(a.addressGuard)
 	transport, err := a.setUpWorkers(token)
 	if err != nil {
 		return nil, err
@@ -175,6 +179,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		CallerQuota:           a.callerQuotaRule(),
 		Publish:               func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) },
 		OnWaited:              a.wakeMetrics.Observe,
+		Dial:                  a.addressGuard.Wrap(new(net.Dialer).DialContext),
 	})
 	a.functions.OnAvailable = a.waker.RetryPending
 	a.setUpDelivery(transport)
@@ -328,6 +333,7 @@ func (a *App) applyRecord(e *table.Entry) {
 	previousEpoch := a.functions.Epoch()
 	a.proxyResolver.ApplyRecord(e.Record)
 	a.functions.Apply(e.Record, e.Spec)
+	a.addressGuard.ApplyRecord(e.Record)
 	a.asyncDeliverer.OnFunctionChanged(e.Record.GetName())
 	a.functionPorts.OnFunctionChanged(e.Record.GetName())
 	a.workerHub.OnRecordChanged(e.Record)

@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -157,6 +158,9 @@ func (d *Deliverer) sendRequest(
 		}
 		if message.IsDialError(err) {
 			lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
+		}
+		if errors.Is(err, staleaddr.ErrReassigned) {
+			return notAttemptedResult(a, "the replica has lost its address")
 		}
 		if message.IsDialError(err) && lease.Function.HasWorkers() {
 			return notAttemptedResult(a, "the worker has disconnected or is unreachable")

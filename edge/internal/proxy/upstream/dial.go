@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
@@ -40,7 +41,7 @@ func (e *DialError) Timeout() bool {
 }
 
 // dial connects to a replica. A failure is a *DialError.
-func dial(ctx context.Context, network, address string) (net.Conn, error) {
+func dial(ctx context.Context, guard *staleaddr.Guard, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
 	dialContext := dialer.DialContext // the event loop needs the *net.TCPConn, which a socket.Dialer would wrap
 	if socket.IsSimulated() {
@@ -48,7 +49,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 	var conn net.Conn
 	err := serve.RetryWithFreeDescriptor(ctx, freeDescriptorTimeout, func() (err error) {
-		conn, err = dialContext(ctx, network, address)
+		conn, err = guard.Wrap(dialContext)(ctx, network, address)
 		return err
 	})
 	if err != nil {

@@ -32,7 +32,7 @@ func TestDialRejectsForbiddenAddress(t *testing.T) {
 	}
 	defer listener.Close()
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
-	conn, err := dial(t.Context(), "tcp", "0.0.0.0:"+port)
+	conn, err := dial(t.Context(), nil, "tcp", "0.0.0.0:"+port)
 	var dialErr *DialError
 	if !errors.As(err, &dialErr) {
 		t.Errorf("dial = %v, %v; want a DialError", conn, err)

@@ -28,7 +28,7 @@ func newHTTP2Transport(o Options) *http.Transport {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Transport{
-		DialContext:            dialHTTP2,
+		DialContext:            o.dialHTTP2,
 		Protocols:              &protocols,
 		DisableCompression:     true,
 		IdleConnTimeout:        o.IdleTimeout,

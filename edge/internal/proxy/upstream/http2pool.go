@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
+	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
@@ -19,6 +20,7 @@ import (
 // The pool of http.Transport also hides why a call failed, and repeats calls that may have run.
 type http2Pool struct {
 	transport *http.Transport // only makes connections
+	guard     *staleaddr.Guard
 
 	mu            sync.Mutex // guards all below, and the fields that http2Conn marks
 	lent          map[borrower][]*http2Conn
@@ -46,6 +48,7 @@ type http2Conn struct {
 func newHTTP2Pool(o Options) *http2Pool {
 	return &http2Pool{
 		transport:     newHTTP2Transport(o),
+		guard:         o.Guard,
 		lent:          map[borrower][]*http2Conn{},
 		idleByAddress: map[string][]*http2Conn{},
 	}
@@ -94,6 +97,9 @@ func (p *http2Pool) acquire(ctx context.Context, b borrower) (*http2Conn, error)
 // reserve reserves a stream on one of the borrower's connections, or on an idle one. Otherwise it returns a connection
 // that the borrower is still setting up, or nil. p.mu must be held.
 func (p *http2Pool) reserve(b borrower) (c *http2Conn, isReserved bool) {
+	if !p.guard.AdmitReuse(b.replica) {
+		return nil, false
+	}
 	for _, c := range p.lent[b] {
 		switch {
 		case c.closed.Err() != nil:
@@ -140,8 +146,8 @@ func (p *http2Pool) connect(ctx context.Context, c *http2Conn) (err error) {
 }
 
 // dialHTTP2 is the DialContext of the pool's transport.
-func dialHTTP2(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := dial(ctx, network, address)
+func (o Options) dialHTTP2(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := dial(ctx, o.Guard, network, address)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
@@ -25,11 +26,15 @@ const (
 )
 
 // New returns a Pool with the edge's default limits.
-func New() *Pool {
+func New() *Pool { return NewGuarded(nil) }
+
+// NewGuarded is like New, and sets Options.Guard.
+func NewGuarded(guard *staleaddr.Guard) *Pool {
 	return NewPool(Options{
 		MaxIdlePerAddress: maxIdlePerAddress,
 		IdleTimeout:       idleConnTimeout,
 		MaxHeaderBytes:    maxResponseHeaderBytes,
+		Guard:             guard,
 	})
 }
 
@@ -54,6 +59,8 @@ type Options struct {
 	TLS *tls.Config
 	// OnDial, if not nil, is called with each new HTTP/1 connection.
 	OnDial func(net.Conn)
+	// Guard, if not nil, refuses addresses that a replica has lost.
+	Guard *staleaddr.Guard
 }
 
 // Pool is the Transport for replicas that listen on a network address. It keeps idle connections per address.
@@ -138,7 +145,7 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 			return c, nil
 		}
 	}
-	netConn, err := dial(ctx, "tcp", address)
+	netConn, err := dial(ctx, p.options.Guard, "tcp", address)
 	if err == nil && p.options.TLS != nil {
 		netConn, err = handshakeTLS(ctx, netConn, p.options.TLS)
 	}
@@ -167,6 +174,9 @@ func (p *Pool) isUsable(pooled idleConn, now time.Time) bool {
 // takeIdle removes the most recently used idle connection, preferring one that watcher already polls (nil
 // stands for Go's netpoller). singleUse reports that the request needs a connection of its own.
 func (p *Pool) takeIdle(address string, reuse ReusePolicy, watcher Watcher) (pooled idleConn, found, singleUse bool) {
+	if !p.options.Guard.AdmitReuse(address) {
+		return idleConn{}, false, false
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if reuse == ReuseIfReliable && len(p.unreliableUntil) > 0 && time.Now().Before(p.unreliableUntil[address]) {

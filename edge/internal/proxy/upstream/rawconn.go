@@ -46,7 +46,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher 
 	for {
 		pooled, found, singleUse := p.takeIdle(address, reuse, watcher)
 		switch {
-		case !found && (singleUse || !mayDial):
+		case !found && (singleUse || !mayDial || p.options.Guard.NeedsCheck(address)):
 			return nil
 		case !found:
 			fd, err := startDial(address)
