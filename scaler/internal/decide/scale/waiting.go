@@ -22,6 +22,9 @@ func (h *History) concurrencyBehindLimit(in Input) (concurrency float64, describ
 		return l.neededConcurrency(), l.describeConcurrency
 	}
 	l.currentCalls = h.latestSample.allCalls().InProgress
+	if l.meanCallSeconds == 0 {
+		l.currentCalls = max(l.currentCalls, h.longFirstBurst())
+	}
 	running, waiting := h.lastingBacklog()
 	// A target above the limit expects calls to wait. Doubling only the running ones might never add a replica.
 	expectedPerRunning := max(in.Rules.Target.Concurrency/float64(in.MaxSyncCallsPerReplica), 1)
@@ -39,18 +42,30 @@ func (h *History) concurrencyBehindLimit(in Input) (concurrency float64, describ
 	}
 }
 
+// longFirstBurst returns how many calls have been running or waiting for minWindow, if one has been running that long.
+// No call may have ended yet. Newer calls are left out, because a burst of short ones may follow a long one.
+func (h *History) longFirstBurst() int {
+	now := h.latestSample
+	before := h.sampleBefore(minWindow)
+	if now.at.Sub(before.at) < minWindow || before.allCalls().InProgress == 0 {
+		return 0
+	}
+	return min(now.runningOrWaiting(), before.runningOrWaiting())
+}
+
+func (s sample) runningOrWaiting() int { return s.allCalls().InProgress + s.waitingForSlot }
+
 // lastingBacklog returns how many calls have been running, and how many more waiting, at both ends of the last
 // EvalInterval. It returns zeros for a backlog that will be gone within minWindow at its present pace: new replicas
 // would come too late, and each that helps to work it off would double the load again.
 func (h *History) lastingBacklog() (running, waiting int) {
 	now := h.latestSample
 	before := h.sampleBefore(EvalInterval)
-	total := func(s sample) int { return s.allCalls().InProgress + s.waitingForSlot }
-	shrinkage := float64(total(before) - total(now))
+	shrinkage := float64(before.runningOrWaiting() - now.runningOrWaiting())
 	elapsed := max(now.at.Sub(before.at), EvalInterval)
 	if float64(now.waitingForSlot) <= max(shrinkage*minWindow.Seconds()/elapsed.Seconds(), 0) {
 		return 0, 0
 	}
 	running = min(now.allCalls().InProgress, before.allCalls().InProgress)
-	return running, min(total(now), total(before)) - running
+	return running, min(now.runningOrWaiting(), before.runningOrWaiting()) - running
 }

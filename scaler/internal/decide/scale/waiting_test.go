@@ -61,7 +61,7 @@ func TestWaitingCallsCountBehindALimitOfEachReplica(t *testing.T) {
 		"the calls are held back": {
 			bounded, scale.Input{MaxSyncCallsPerReplica: 1, HoldsBackCalls: true}, 9, true, 4, "4 calls in flight",
 		},
-		"no call has ended":                  {target, perReplica, 1000, true, 8, "at most double"},
+		"no call has ended":                  {target, perReplica, 20, true, 24, "none has finished yet"},
 		"no call has ended, with ReplicaMax": {bounded, perReplica, 20, true, 24, "none has finished yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -84,6 +84,37 @@ func TestWaitingCallsCountBehindALimitOfEachReplica(t *testing.T) {
 				t.Errorf("Decide() = %d replicas for %q, want %d for %q", d.Replicas, formula, c.wantReplicas, c.wantFormula)
 			}
 		})
+	}
+}
+
+func TestFirstBurstGetsItsReplicasOnceACallHasRunForFiveSeconds(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ runsFrom, waitFrom, wantAllAt int }{
+		"the start does not count":      {30, 0, 35},
+		"the leader is new":             {0, 0, 5},
+		"the burst follows a long call": {0, 20, 25},
+	} {
+		var history scale.History
+		in := scale.Input{Rules: parseScale(t, `{"Target":{"Concurrency":1}}`), MaxSyncCallsPerReplica: 1, CurrentReplicas: 1}
+		for second := range c.wantAllAt + 1 {
+			in.Now = noon.Add(time.Duration(second) * time.Second)
+			if second >= c.waitFrom {
+				in.Counts.WaitingForReplica = 99
+			}
+			if second >= c.runsFrom {
+				in.Counts.SyncCalls = scale.CallCounters{
+					Started:    1,
+					InProgress: 1,
+					BusyTime:   time.Duration(second-c.runsFrom) * time.Second,
+				}
+			}
+			switch got := history.Decide(in).Replicas; {
+			case second < c.wantAllAt && got > 2:
+				t.Errorf("%s: %d replicas after %d s, want at most 2", name, got, second)
+			case second == c.wantAllAt && got != 100:
+				t.Errorf("%s: %d replicas after %d s, want 100", name, got, second)
+			}
+		}
 	}
 }
 
