@@ -32,18 +32,38 @@ const Message = ({ title, message, missing }) => html`
   </div>
 `;
 
+// usedAttempts returns how many attempts a call has certainly used once this one has ended. One that was postponed, or
+// got no response, may be repeated under the same number.
+const usedAttempts = (a) => (a.Status && hasFailed(a) ? a.Number : a.Number - 1);
+
+// roundsOf splits a call's attempts, oldest first, at its redrives. The queue keeps no record of those, but nothing
+// else lowers the count of attempts.
+function roundsOf(call) {
+  const rounds = [[]];
+  let used = 0;
+  for (const a of [...call.Attempts].reverse()) {
+    if (a.Number <= used) rounds.push([]);
+    rounds.at(-1).push(a);
+    used = usedAttempts(a);
+  }
+  return call.Tries < used ? [...rounds, []] : rounds;
+}
+
 // timeline returns the events in a call's history, each as [time, description, failed].
 function timeline(call) {
   const requestLine = call.Method && html`: <code>${escapeBidi(`${call.Method} ${call.Path}`)}</code>`;
   const origin = call.Stream ? `Read from stream ${call.Stream}` : "Accepted";
   const all = [[call.EnqueuedAt, html`${origin}${requestLine} (${formatSize(call.Size)} including headers).`]];
-  for (const a of [...call.Attempts].reverse()) {
-    const outcome = `${describeOutcome(a)} after ${formatLatency(a.DurationMs)}`;
-    all.push([a.At, `Attempt ${a.Number} on ${a.Replica} via ${a.Edge}: ${outcome}.`, hasFailed(a)]);
+  const rounds = roundsOf(call);
+  for (const round of rounds) {
+    if (round !== rounds[0]) all.push(["", "Failed permanently.", true], ["", "Redriven, with new attempts."]);
+    for (const a of round) {
+      const outcome = `${describeOutcome(a)} after ${formatLatency(a.DurationMs)}`;
+      all.push([a.At, `Attempt ${a.Number} on ${a.Replica} via ${a.Edge}: ${outcome}.`, hasFailed(a)]);
+    }
   }
-  if (call.Tries > call.Attempts.length) {
-    all.push(["", `Only ${call.Attempts.length} of ${call.Tries} attempts are still recorded.`]);
-  }
+  const recorded = rounds.at(-1).length;
+  if (call.Tries > recorded) all.push(["", `Only ${recorded} of ${call.Tries} attempts are still recorded.`]);
   const last = describeResult(call);
   const blocker = call.BlockedBy ? html`<a href=${hashLink({ c: call.BlockedBy })}>an earlier call</a>` : "a call";
   const forKey = html`Waiting for ${blocker} with the ordering key ${call.OrderingKey}.`;
@@ -83,7 +103,7 @@ export class Call extends Polled {
     const facts = {
       Function: html`<a href=${functionLink}>${call.Function}</a>`,
       State: renderState(call),
-      Attempts: describeAttempts(call),
+      Attempts: describeAttempts(call) + (roundsOf(call).length > 1 ? " since the redrive" : ""),
       Key: escapeBidi(call.OrderingKey ?? ""),
       "Next attempt": renderNextAttempt(call, now),
       "Last result": describeResult(call),

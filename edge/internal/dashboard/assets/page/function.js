@@ -10,7 +10,7 @@ import { renderCause } from "./header.js";
 import { Logs } from "./logs.js";
 import { Metrics } from "./metrics.js";
 import { Output } from "./output.js";
-import { describeNext, describeReason, failedStartOf, isAwake, stateOf } from "./status.js";
+import { describeNext, describeReason, failedStartOf, isAwake, isCrashing, stateOf } from "./status.js";
 import { TestRequest } from "./testrequest.js";
 
 const tail = 20; // lines of a replica's output
@@ -26,7 +26,7 @@ function Summary({ f, issue, now, explanation }) {
   const warnings = explanation?.Warnings ?? [f.Warning].filter(Boolean);
   const repeatsReason = (text) => reason.includes(text) || text.endsWith(`: ${f.Why}`);
   const shown = [...problems.filter((text) => !repeatsReason(text)), ...warnings];
-  const stateIsIssue = f.State === "Crashing" || f.State === "Broken";
+  const stateIsIssue = isCrashing(f) || f.State === "Broken";
   const failure = failedStartOf(f);
   const isOwnIssue = issue?.Function === f.Name; // a shared entry has the cause of another function
   return html`
@@ -41,6 +41,7 @@ function Summary({ f, issue, now, explanation }) {
       ${explanation?.WhatWouldChangeIt && html`
         ${" "}<span class="quiet">Next: ${localizeTimes(explanation.WhatWouldChangeIt)}.</span>`}
     </p>
+    ${f.State === "Starting" && stateIsIssue && isOwnIssue && html`<p>${renderCause(issue)}</p>`}
     ${failure && html`
       <p>
         <strong class="problem">The last start failed (${failure.Cause})</strong>
@@ -139,7 +140,8 @@ export class FunctionDetails extends Component {
         <${Controls} f=${f} address=${address} explanation=${explanation} refresh=${this.refresh} />
         <div class="diagnosis">
           <div class="stack">
-            <${Logs} name=${f.Name} asleep=${!isAwake(f)} stamp=${`${f.State} ${f.Why} ${f.Running} ${f.Dead}`} />
+            <${Logs} name=${f.Name} asleep=${!isAwake(f)} stamp=${`${f.State} ${f.Why} ${f.Running} ${f.Dead}`}
+              hasCrashed=${f.Trouble === "crashing" || Boolean(f.LastFailedStart)} />
             ${hasAsyncCalls && html`<${AsyncCalls} f=${f} now=${now} attempts=${activity?.Calls ?? []} />`}
           </div>
           <div class="stack">

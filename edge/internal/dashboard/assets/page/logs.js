@@ -3,6 +3,7 @@ import { edge, request, throttle } from "./api.js";
 import { escapeBidi } from "./format.js";
 
 const recentLines = 20; // of each replica
+const crashLines = 50; // likewise, to reach back beyond a stack trace
 const pollIntervalMs = 5000; // for the recent lines
 const tail = 50; // earlier lines to show for each replica when following
 const maxLines = 1000; // a view that is filtered or fills the window requests this many
@@ -139,9 +140,10 @@ class Recent extends Component {
 
   async load() {
     try {
-      const { name, run, isLong } = this.props;
+      const { name, run, isLong, hasCrashed } = this.props;
+      const fewLines = hasCrashed ? crashLines : recentLines;
       const path = run ? `${run}/logs` : `logs/${name}`;
-      const text = await request("GET", `${path}?tail=${isLong || run ? maxLines : recentLines}`);
+      const text = await request("GET", `${path}?tail=${isLong || run ? maxLines : fewLines}`);
       this.setState({ lines: escapeBidi(text).trimEnd().split("\n").slice(-maxLines), note: "" });
     } catch (error) {
       this.setState({ lines: [], note: error.status === 404 ? "" : error.message });
@@ -189,7 +191,9 @@ export class Logs extends Component {
       <${following ? Stream : Recent} key=${isLong} ...${props} stop=${stop} filter=${filter} isLong=${isLong} />
     `;
     return html`
-      <div class="logs">${isFull ? html`<dialog aria-label=${title} onClose=${toggle}>${view}</dialog>` : view}</div>
+      <div class=${props.hasCrashed ? "logs crashed" : "logs"}>
+        ${isFull ? html`<dialog aria-label=${title} onClose=${toggle}>${view}</dialog>` : view}
+      </div>
     `;
   }
 }

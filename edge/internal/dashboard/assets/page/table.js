@@ -3,7 +3,9 @@
 import { Component, html } from "./preact-htm.js";
 import { formatCount, formatDuration } from "./format.js";
 import { addressOf, go, hashLink } from "./links.js";
-import { alertsOf, describeNext, describeReason, isAwake, issueOf, needsAttention, rank, stateOf } from "./status.js";
+import {
+  alertsOf, describeNext, describeReason, isAwake, issueOf, needsAttention, phaseOf, rank, stateOf,
+} from "./status.js";
 
 const views = {
   all: ["All", () => true],
@@ -68,7 +70,7 @@ class Row extends Component {
       return html`<td class=${`figure ${name}`}>${n ? formatCount(n) : ""}</td>`;
     };
     return html`
-      <tr class=${f.State.toLowerCase()} data-tone=${issue?.Tone}>
+      <tr class=${phaseOf(f).toLowerCase()} data-tone=${issue?.Tone}>
         <th scope="row">
           <a href=${hashLink({ f: detail ? "" : f.Name, c: "" })} data-name=${f.Name}
             aria-expanded=${String(Boolean(detail))}>${f.Name}</a>
