@@ -660,6 +660,7 @@ const (
 	Closure_CLOSURE_UPGRADED    Closure = 1 // upgraded connections, such as WebSockets
 	Closure_CLOSURE_ALL         Closure = 2 // all standing connections: upgraded ones, event streams and those to TCP ports
 	Closure_CLOSURE_SILENT      Closure = 3 // WebSockets and event streams, once they have been silent while this closure was in effect
+	Closure_CLOSURE_RELAYS      Closure = 4 // like CLOSURE_SILENT, but WebSockets and event streams at once; an older edge closes none
 )
 
 // Enum value maps for Closure.
@@ -669,12 +670,14 @@ var (
 		1: "CLOSURE_UPGRADED",
 		2: "CLOSURE_ALL",
 		3: "CLOSURE_SILENT",
+		4: "CLOSURE_RELAYS",
 	}
 	Closure_value = map[string]int32{
 		"CLOSURE_UNSPECIFIED": 0,
 		"CLOSURE_UPGRADED":    1,
 		"CLOSURE_ALL":         2,
 		"CLOSURE_SILENT":      3,
+		"CLOSURE_RELAYS":      4,
 	}
 )
 
@@ -9933,7 +9936,7 @@ type DrainReport struct {
 	// How many of the open calls are standing connections; the others are requests. An edge that ignores
 	// Replica.closure omits it.
 	Connections  uint32 `protobuf:"varint,4,opt,name=connections,proto3" json:"connections,omitempty"`
-	ClosedSilent uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT during this drain
+	ClosedSilent uint32 `protobuf:"varint,5,opt,name=closed_silent,json=closedSilent,proto3" json:"closed_silent,omitempty"` // connections that the edge has closed for CLOSURE_SILENT or CLOSURE_RELAYS in this drain
 	// How many of the open calls were admitted during the drain, because of Replica.keeps_sessions or nested_calls.
 	Admitted uint32 `protobuf:"varint,10,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	// How many of the requests, and of the standing connections, were taken because of Replica.serves. They are not
@@ -9945,7 +9948,12 @@ type DrainReport struct {
 	Expired uint32 `protobuf:"varint,13,opt,name=expired,proto3" json:"expired,omitempty"`
 	// How many of the open calls are events that were delivered because of Replica.takes_events. They are not counted in
 	// admitted.
-	Events        uint32 `protobuf:"varint,14,opt,name=events,proto3" json:"events,omitempty"`
+	Events uint32 `protobuf:"varint,14,opt,name=events,proto3" json:"events,omitempty"`
+	// How many of the other open calls are events: those from before the drain, and those that are counted in served.
+	EarlierEvents uint32 `protobuf:"varint,15,opt,name=earlier_events,json=earlierEvents,proto3" json:"earlier_events,omitempty"`
+	ServedEvents  uint32 `protobuf:"varint,16,opt,name=served_events,json=servedEvents,proto3" json:"served_events,omitempty"`
+	// has_taken_event is set once the edge has begun a delivery to the replica during this drain.
+	HasTakenEvent bool `protobuf:"varint,17,opt,name=has_taken_event,json=hasTakenEvent,proto3" json:"has_taken_event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10048,6 +10056,27 @@ func (x *DrainReport) GetEvents() uint32 {
 		return x.Events
 	}
 	return 0
+}
+
+func (x *DrainReport) GetEarlierEvents() uint32 {
+	if x != nil {
+		return x.EarlierEvents
+	}
+	return 0
+}
+
+func (x *DrainReport) GetServedEvents() uint32 {
+	if x != nil {
+		return x.ServedEvents
+	}
+	return 0
+}
+
+func (x *DrainReport) GetHasTakenEvent() bool {
+	if x != nil {
+		return x.HasTakenEvent
+	}
+	return false
 }
 
 // DemandReport is the queue's demand, sent from its leader to the scalers. A change to or from zero is sent
@@ -12500,7 +12529,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
-	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xc7\x02\n" +
+	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xbb\x03\n" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
@@ -12512,7 +12541,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06served\x18\v \x01(\rR\x06served\x12-\n" +
 	"\x12served_connections\x18\f \x01(\rR\x11servedConnections\x12\x18\n" +
 	"\aexpired\x18\r \x01(\rR\aexpired\x12\x16\n" +
-	"\x06events\x18\x0e \x01(\rR\x06events\"\xe3\x05\n" +
+	"\x06events\x18\x0e \x01(\rR\x06events\x12%\n" +
+	"\x0eearlier_events\x18\x0f \x01(\rR\rearlierEvents\x12#\n" +
+	"\rserved_events\x18\x10 \x01(\rR\fservedEvents\x12&\n" +
+	"\x0fhas_taken_event\x18\x11 \x01(\bR\rhasTakenEvent\"\xe3\x05\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -12748,12 +12780,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x16REPLICA_STATE_STARTING\x10\x02\x12\x17\n" +
 	"\x13REPLICA_STATE_READY\x10\x03\x12\x1a\n" +
 	"\x16REPLICA_STATE_DRAINING\x10\x04\x12\x16\n" +
-	"\x12REPLICA_STATE_GONE\x10\x05*]\n" +
+	"\x12REPLICA_STATE_GONE\x10\x05*q\n" +
 	"\aClosure\x12\x17\n" +
 	"\x13CLOSURE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CLOSURE_UPGRADED\x10\x01\x12\x0f\n" +
 	"\vCLOSURE_ALL\x10\x02\x12\x12\n" +
-	"\x0eCLOSURE_SILENT\x10\x03*e\n" +
+	"\x0eCLOSURE_SILENT\x10\x03\x12\x12\n" +
+	"\x0eCLOSURE_RELAYS\x10\x04*e\n" +
 	"\tProbeKind\x12\x1a\n" +
 	"\x16PROBE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPROBE_KIND_NONE\x10\x01\x12\x13\n" +

@@ -296,6 +296,9 @@ func (r *Replica) OpenDeliveries() int64 { return r.openDeliveries.Load() }
 // immediately.
 func (r *Replica) SetDraining(draining bool) { r.isDraining.Store(draining) }
 
+// IsDraining returns what SetDraining has set.
+func (r *Replica) IsDraining() bool { return r.isDraining.Load() }
+
 // Call is one counted call. The zero Call counts nothing. Not safe for concurrent use.
 type Call struct {
 	function *Function

@@ -40,6 +40,7 @@ type Lease struct {
 	isAdmitted        bool // counted in the replica's admittedCalls
 	isServed          bool // admitted while the replica served everybody
 	isEvent           bool // admitted by admitEvent or admitHandlerCall
+	isOrdinaryEvent   bool // see countOrdinaryEvent
 }
 
 // leaseMode says how a call has come to its replica.

@@ -65,7 +65,7 @@ type connectionSet struct {
 	mu            sync.Mutex // guards the fields below, and the counted calls of the connections' leases
 	open          map[*Connection]struct{}
 	standingCount uint32
-	closedSilent  uint32 // connections closed for their silence since the replica was last ready
+	closedSilent  uint32 // connections closed as silent or as relays since the replica was last ready
 	connectionRules
 	closureSince time.Time
 	lastHoldAt   time.Time // when the replica stopped serving during this drain, or zero
@@ -178,6 +178,8 @@ func (c *Connection) update(now time.Time) {
 	}
 	c.classify(hasPassed)
 	s := &c.lease.state.connections
+	closesRelays := s.closure == wire.Closure_CLOSURE_RELAYS
+	closesSilent := closesRelays || s.closure == wire.Closure_CLOSURE_SILENT
 	switch {
 	case !c.isStanding:
 	case s.closure == wire.Closure_CLOSURE_ALL,
@@ -185,8 +187,9 @@ func (c *Connection) update(now time.Time) {
 		s.endsAdmitted && c.wasAdmitted && !c.lease.isServed && c.kind >= EventStream,
 		s.closure == wire.Closure_CLOSURE_UPGRADED && (c.kind == WebSocket || c.kind == Upgraded):
 		c.close()
-	case s.closure == wire.Closure_CLOSURE_SILENT && c.kind <= WebSocket && c.isSilent.Load() &&
-		hasPassed(s.closureSince, cmp.Or(c.idleTimeout, defaultSilenceTimeout)):
+	case closesRelays && (c.kind == EventStream || c.kind == WebSocket),
+		closesSilent && c.kind <= WebSocket && c.isSilent.Load() &&
+			hasPassed(s.closureSince, cmp.Or(c.idleTimeout, defaultSilenceTimeout)):
 		s.closedSilent++
 		c.close()
 	}

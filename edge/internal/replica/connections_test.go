@@ -72,6 +72,7 @@ func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 	for closure, covered := range map[wire.Closure][]replica.ConnectionKind{
 		wire.Closure_CLOSURE_UNSPECIFIED: nil,
 		wire.Closure_CLOSURE_SILENT:      {replica.EventStream, replica.WebSocket},
+		wire.Closure_CLOSURE_RELAYS:      {replica.EventStream, replica.WebSocket},
 		wire.Closure_CLOSURE_UPGRADED:    {replica.WebSocket, replica.Upgraded},
 		wire.Closure_CLOSURE_ALL:         {replica.EventStream, replica.WebSocket, replica.Upgraded, replica.TCP},
 	} {
@@ -92,6 +93,17 @@ func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 			fx.expectClosed("a WebSocket to another replica", other, false)
 		})
 	}
+}
+
+func TestRelaysAreClosedWithoutWaitingForSilence(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newDrainFixture(t)
+		socket, stream := fx.open(replica.WebSocket, time.Hour), fx.open(replica.EventStream, 0)
+		fx.apply(draining, wire.Closure_CLOSURE_RELAYS)
+		fx.expectClosed("a busy WebSocket", socket, true)
+		fx.expectClosed("a busy event stream", stream, true)
+	})
 }
 
 func TestClosureAppliesWhileItIsInEffect(t *testing.T) {

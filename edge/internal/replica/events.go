@@ -25,6 +25,7 @@ func (r *Replica) takesEvents() bool { return !r.IsHinted && r.state.takesEvents
 func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	if !f.HasWorkers() {
 		if lease, ok := f.TryLeaseNamedReplica(name, load.Delivery); ok {
+			lease.countOrdinaryEvent()
 			return lease, true
 		}
 	}
@@ -41,6 +42,33 @@ func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	return nil, false
 }
 
+// countOrdinaryEvent notes that a call on a usable replica is an event. This count begins after that of the call and
+// ends before it, so that no report takes a request for an event.
+func (l *Lease) countOrdinaryEvent() {
+	admitted := &l.state.admitted
+	admitted.mu.Lock()
+	defer admitted.mu.Unlock()
+	l.isOrdinaryEvent = true
+	if l.isServed {
+		admitted.servedEvents++
+		admitted.hasTakenEvent.Store(true)
+	} else {
+		admitted.earlierEvents++
+	}
+}
+
+func (l *Lease) endOrdinaryEvent() {
+	admitted := &l.state.admitted
+	admitted.mu.Lock()
+	defer admitted.mu.Unlock()
+	l.isOrdinaryEvent = false
+	if l.isServed {
+		admitted.servedEvents--
+	} else {
+		admitted.earlierEvents--
+	}
+}
+
 // admitEvent leases a draining replica for an event. The delivery is no activity of the function, because that would
 // cancel a drain for sleep. As in leaseIfWithinLimits, it is counted before the replica is checked again.
 func (f *Function) admitEvent(r *Replica) (*Lease, bool) {
@@ -53,6 +81,7 @@ func (f *Function) admitEvent(r *Replica) (*Lease, bool) {
 		return nil, false
 	}
 	admitted.events++
+	admitted.hasTakenEvent.Store(true)
 	return &Lease{Replica: r, Function: f, countedCall: call, isAdmitted: true, isEvent: true}, true
 }
 

@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"fmt"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -108,4 +111,40 @@ func TestEventHandlerMayCallItsFunctionDuringARestart(t *testing.T) {
 	if !f.TakesNested() {
 		t.Error("TakesNested() = false, want true, so that a call which waits now can pass as nested later")
 	}
+}
+
+func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
+	t.Parallel()
+	s := newSlotFixture(t, 0, 0)
+	s.applyReplica(wire.ReplicaState_REPLICA_STATE_READY, false)
+	f := s.function()
+	expectReport := func(want string) {
+		t.Helper()
+		r := f.DrainingReplicas()[0]
+		got := fmt.Sprintf("%d open, %d earlier, %d served, taken %t", r.GetOpen(), r.GetEarlierEvents(),
+			r.GetServedEvents(), r.GetHasTakenEvent())
+		if got != want {
+			t.Errorf("report = %s, want %s", got, want)
+		}
+	}
+	f.TryLeaseNamedReplica("f-0", load.Delivery) // an async attempt
+	earlier, _ := f.TryLeaseForEvent("f-0")
+	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
+	expectReport("2 open, 1 earlier, 0 served, taken false")
+
+	serving := proto.CloneOf(f.Record())
+	serving.Replicas[0].Serves = true
+	s.Apply(serving, &s.spec)
+	served, _ := f.TryLeaseForEvent("f-0")
+	expectReport("3 open, 1 earlier, 1 served, taken true")
+	earlier.End()
+	earlier.End()
+	served.End()
+	expectReport("1 open, 0 earlier, 0 served, taken true")
+
+	s.applyReplica(wire.ReplicaState_REPLICA_STATE_READY, false)
+	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
+	expectReport("1 open, 0 earlier, 0 served, taken false")
+	f.TryLeaseForEvent("f-0")
+	expectReport("2 open, 0 earlier, 0 served, taken true")
 }

@@ -100,6 +100,9 @@ func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdSta
 		}
 	}
 	isDraining := r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING
+	if isDraining != s.load.IsDraining() {
+		s.admitted.hasTakenEvent.Store(false)
+	}
 	s.load.SetDraining(isDraining)
 	if routingMode == routingEnabled && !s.everUsable.Swap(true) {
 		f.markUsable(s, isColdStart)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
@@ -15,6 +16,9 @@ type admittedCalls struct {
 	count  uint32 // for its sessions, or as nested calls
 	served uint32 // while it served everybody
 	events uint32 // see admitEvent
+
+	earlierEvents, servedEvents uint32      // see countOrdinaryEvent
+	hasTakenEvent               atomic.Bool // during the current drain
 }
 
 // KeepsSessions reports whether the replica is draining, but still takes the requests of its sessions.
@@ -61,6 +65,9 @@ func (f *Function) admit(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bo
 
 // endCall stops counting the lease's call. Further calls do nothing.
 func (l *Lease) endCall() {
+	if l.isOrdinaryEvent {
+		l.endOrdinaryEvent()
+	}
 	if !l.isAdmitted {
 		l.countedCall.End()
 		return
@@ -91,12 +98,15 @@ func (s *replicaState) drainReport() *wire.DrainReport {
 	s.admitted.mu.Lock()
 	defer s.admitted.mu.Unlock()
 	report := &wire.DrainReport{
-		Open:         uint32(max(0, s.load.OpenCalls())),
-		Admitted:     s.admitted.count,
-		Served:       s.admitted.served,
-		Events:       s.admitted.events,
-		Connections:  s.connections.standingCount,
-		ClosedSilent: s.connections.closedSilent,
+		Open:          uint32(max(0, s.load.OpenCalls())),
+		Admitted:      s.admitted.count,
+		Served:        s.admitted.served,
+		Events:        s.admitted.events,
+		EarlierEvents: s.admitted.earlierEvents,
+		ServedEvents:  s.admitted.servedEvents,
+		HasTakenEvent: s.admitted.hasTakenEvent.Load(),
+		Connections:   s.connections.standingCount,
+		ClosedSilent:  s.connections.closedSilent,
 	}
 	for c := range s.connections.open {
 		if !c.isStanding || !c.wasAdmitted {
