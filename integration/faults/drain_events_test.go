@@ -19,6 +19,7 @@ import (
 func TestDrainingReplicaGetsEvents(t *testing.T) {
 	harness.LimitedParallel(t)
 	records := harness.NewRecords(t)
+	const timeout = "?timeout=600" // without it, the first event would close the WebSockets
 	cases := []struct {
 		function    string
 		annotations map[string]string
@@ -28,9 +29,11 @@ func TestDrainingReplicaGetsEvents(t *testing.T) {
 		{"sleep", map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "StreamIdleTimeout": "1s"}, 1,
 			func(*testing.T, *cluster.Cluster) {}},
 		{"restart", map[string]string{"StreamIdleTimeout": "1h"}, 1,
-			func(t *testing.T, c *cluster.Cluster) { requestStop(t, c, http.MethodPost, "/restart/restart") }},
+			func(t *testing.T, c *cluster.Cluster) { requestStop(t, c, http.MethodPost, "/restart/restart"+timeout) }},
 		{"restart-wake", map[string]string{"StreamIdleTimeout": "1h", "EventsWake": "true"}, 1,
-			func(t *testing.T, c *cluster.Cluster) { requestStop(t, c, http.MethodPost, "/restart/restart-wake") }},
+			func(t *testing.T, c *cluster.Cluster) {
+				requestStop(t, c, http.MethodPost, "/restart/restart-wake"+timeout)
+			}},
 		{"shrink", map[string]string{"ReplicasAtStart": "2"}, 2,
 			func(t *testing.T, c *cluster.Cluster) { harness.SetScale(t, c, "shrink", 1) }},
 	}

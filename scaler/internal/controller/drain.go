@@ -244,6 +244,9 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 			Expired:           int(report.GetExpired()),
 			ClosedSilent:      int(report.GetClosedSilent()),
 			Events:            int(report.GetEvents()),
+			EarlierEvents:     int(report.GetEarlierEvents()),
+			ServedEvents:      int(report.GetServedEvents()),
+			HasTakenEvent:     report.GetHasTakenEvent(),
 			HasReported:       report != nil,
 		}
 	}

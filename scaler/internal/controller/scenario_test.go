@@ -43,6 +43,7 @@ const (
 // rollouts, failures and changes of leader. It checks that:
 //   - no replica stops with a request open before a limit has passed
 //   - a replica that serves a client, or returns to service, has missed no event, except in the last step of its drain
+//   - events prolong a restart, and its hold on new calls, only by the deliveries in progress at its last step
 //   - steady callers get the replicas that their target asks for
 //   - the members of a group never overlap
 //   - everything comes to rest
@@ -259,6 +260,7 @@ func (s *scenario) step(now time.Time) time.Time {
 	}
 	s.advanceCalls(now)
 	s.checkMissedEvents(now)
+	s.checkRestartDeadlines(now)
 	s.checkPools(now)
 	s.reportCalls(now)
 	nextPassAt, refreshQueueState := s.term.reconcile(s.ctx, now, s.isFirstPass)
@@ -327,6 +329,7 @@ func (s *scenario) Publish(_ string, message proto.Message) error {
 			s.drainingSince[key] = cmp.Or(s.drainingSince[key], time.Now())
 		} else {
 			delete(s.drainingSince, key)
+			delete(s.workload(record.GetName()).hasTakenEvent, r.GetInstance())
 		}
 	}
 	record.Specification = nil

@@ -93,7 +93,8 @@ func (s *scenario) advanceCalls(now time.Time) {
 			return true
 		}
 		for _, r := range record.GetReplicas() {
-			isClosed := (r.GetClosure() == wire.Closure_CLOSURE_ALL && c.isConnection()) ||
+			closesBusy := r.GetClosure() == wire.Closure_CLOSURE_ALL || r.GetClosure() == wire.Closure_CLOSURE_RELAYS
+			isClosed := (closesBusy && c.isConnection()) ||
 				(r.GetClosure() == wire.Closure_CLOSURE_SILENT && c.kind == silentConnection)
 			if r.GetInstance() == c.incarnation && isClosed {
 				return true
@@ -208,12 +209,15 @@ func (c *simulatedCall) countIn(load *wire.FunctionLoad, async *wire.FunctionDem
 
 func (s *scenario) drainReport(name string, r *wire.Replica) *wire.DrainReport {
 	report := &wire.DrainReport{Replica: r.GetName(), Version: s.table[name].GetVersion()}
+	report.HasTakenEvent = s.workload(name).hasTakenEvent[r.GetInstance()]
 	for _, c := range s.calls {
 		if c.function == name && c.incarnation == r.GetInstance() && c.kind != asyncCall {
 			report.Open++
 			report.Connections += oneIf(c.isConnection())
 			report.Admitted += oneIf(c.isAdmitted)
 			report.Events += oneIf(c.isEventOfDrain)
+			report.EarlierEvents += oneIf(c.kind == eventDelivery && !c.isEventOfDrain && !c.isServed)
+			report.ServedEvents += oneIf(c.kind == eventDelivery && c.isServed)
 			report.Served += oneIf(c.isServed && !c.isConnection())
 			report.ServedConnections += oneIf(c.isServed && c.isConnection())
 		}

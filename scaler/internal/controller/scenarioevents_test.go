@@ -89,6 +89,9 @@ func (s *scenario) addWorkload(random *rand.Rand, name string, annotations map[s
 		missedEventAt:   map[string]time.Time{},
 		isInLastStep:    map[string]bool{},
 		isStopRequested: map[string]bool{},
+		hasTakenEvent:   map[string]bool{},
+		allDeliveries:   map[string][]*simulatedCall{},
+		lastStepDueAt:   map[string]time.Time{},
 		slotsInHandover: map[string]int{},
 	}
 	if w.Kind == "Deployment" {

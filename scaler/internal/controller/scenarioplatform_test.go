@@ -34,6 +34,10 @@ type simulatedWorkload struct {
 	// that drain has asked for its stop.
 	missedEventAt                 map[string]time.Time
 	isInLastStep, isStopRequested map[string]bool
+	// Likewise: whether its drain has taken an event, when its restart must have ended events, and all that it got.
+	hasTakenEvent map[string]bool
+	lastStepDueAt map[string]time.Time
+	allDeliveries map[string][]*simulatedCall
 
 	// Each of these disturbances lasts until its time.
 	crashesUntil, unreachableUntil, busyUntil time.Time

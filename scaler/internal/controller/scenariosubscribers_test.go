@@ -15,7 +15,7 @@ func (s *scenario) addSubscription(random *rand.Rand, w *simulatedWorkload) {
 	from := pickTime(random)
 	until := from.Add(pickSeconds(random, 30, 120, 400))
 	interval := pickSeconds(random, 2, 5, 20)
-	duration := pickSeconds(random, 0.01, 0.01, 1, 8)
+	duration := pickSeconds(random, 0.01, 0.01, 1, 8, 40)
 	for at := from; at.Before(until); at = at.Add(interval) {
 		s.schedule(at, "publish to "+w.Name, func() { s.publishEvent(w, duration) })
 	}
@@ -38,6 +38,8 @@ func (s *scenario) publishEvent(w *simulatedWorkload, duration time.Duration) {
 				isServed:       r.GetServes(),
 				isEventOfDrain: !isUsable,
 			})
+			w.allDeliveries[r.GetInstance()] = append(w.allDeliveries[r.GetInstance()], s.calls[len(s.calls)-1])
+			w.hasTakenEvent[r.GetInstance()] = r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING
 			w.deliveries.begun += uint64(oneIf(isUsable))
 			s.eventsDuringDrains += int(oneIf(!isUsable))
 			continue
@@ -67,7 +69,8 @@ func (s *scenario) noteLastSteps(before, after *wire.FunctionRecord) {
 		case tookEvents:
 			calls := s.callsOn(w.Name, r.GetInstance())
 			w.isInLastStep[r.GetInstance()] = !slices.ContainsFunc(calls, func(c *simulatedCall) bool {
-				return c.isConnection() || (!c.isEventOfDrain && !s.mayCut(c))
+				isLastEvent := c.isEventOfDrain || (c.kind == eventDelivery && r.GetAwaitsRestart())
+				return c.isConnection() || (!isLastEvent && !s.mayCut(c))
 			})
 		}
 	}

@@ -56,10 +56,7 @@ func (d *Drain) updateAdmission(in Input) {
 // updateServing moves a restart of all replicas, or a group switch, through its phases. If requests outlast the first
 // hold, the victims serve everybody until those requests have ended or reached their limit. Then the last hold begins.
 func (d *Drain) updateServing(in Input) {
-	limit := in.Limits.Requests
-	if in.Limits.IsFixed() { // the limit would cut a served call, while a held one has time left for the new replica
-		limit.Timeout = max(limit.Timeout-in.CallTimeout/2, 0)
-	}
+	limit := servingLimit(in)
 	isInLastStep := d.IsClosing() || d.anyVictim(func(v *victimState) bool { return v.isFinal })
 	mayServe := in.Limits.Serves && d.lastHoldAt.IsZero() && !isInLastStep
 	d.AwaitsEarlierRequests = mayServe && d.anyVictim(func(v *victimState) bool {
@@ -86,6 +83,15 @@ func (d *Drain) updateServing(in Input) {
 		hold = min(hold, firstHold)
 	}
 	d.isServing = mayServe && (d.isServing || servesDependents || d.hasPassed(d.StartedAt.Add(hold), in.Now))
+}
+
+// servingLimit returns how long victims may serve.
+func servingLimit(in Input) Limit {
+	limit := in.Limits.Requests
+	if in.Limits.IsFixed() { // the limit would cut a served call, while a held one has time left for the new replica
+		limit.Timeout = max(limit.Timeout-in.CallTimeout/2, 0)
+	}
+	return limit
 }
 
 // mayKeepSessions reports whether the drain still waits for work on the victim that was not admitted for a session.

@@ -17,6 +17,7 @@ const closeTimeout = 2 * time.Second
 const (
 	CloseNone     = wire.Closure_CLOSURE_UNSPECIFIED
 	CloseSilent   = wire.Closure_CLOSURE_SILENT   // WebSockets and event streams that fall silent from now on
+	CloseRelays   = wire.Closure_CLOSURE_RELAYS   // WebSockets and event streams, silent or not
 	CloseUpgraded = wire.Closure_CLOSURE_UPGRADED // upgraded connections, while the drain waits for other calls
 	CloseAll      = wire.Closure_CLOSURE_ALL      // all standing connections, because the victim is about to stop
 )
@@ -29,7 +30,8 @@ func (d *Drain) closeEarly(in Input) {
 		if d.hasEarlierRequests(v, in) {
 			v.requestsEndedAt = time.Time{}
 		}
-		hasConnections := totalWork(victim, in).Connections > 0
+		work := totalWork(victim, in)
+		hasConnections := work.Connections > 0
 		switch {
 		case v.Closure == CloseAll:
 		case hasConnections && d.isOverdue(v, in.Limits.Upgraded, in):
@@ -37,6 +39,9 @@ func (d *Drain) closeEarly(in Input) {
 				d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutUpgraded, Limit: in.Limits.Upgraded})
 			}
 			v.Closure = CloseUpgraded
+		case hasConnections && in.Limits.ClosesRelays && work.HasTakenEvent && v.hasOnlyConnections(in):
+			v.Closure = CloseRelays
+			v.hasClosedRelays = true
 		case hasConnections && in.Limits.ClosesSilent && v.hasOnlyConnections(in):
 			v.Closure = CloseSilent
 		default:

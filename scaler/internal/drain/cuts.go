@@ -18,6 +18,7 @@ const (
 	CutUpgraded                   // upgraded connections are closed at their own limit
 	CutSilent                     // WebSockets or event streams were closed because they were silent
 	CutExpired                    // streams that a restart has admitted are closed at their own limit
+	CutRelays                     // WebSockets or event streams of a subscriber were closed early
 )
 
 // Cut is work on a victim that a drain does not wait for.
@@ -25,7 +26,7 @@ type Cut struct {
 	Victim Victim
 	Kind   CutKind
 	Count  int   // zero if it is not known
-	Limit  Limit // that has passed; not set for CutSilent
+	Limit  Limit // that has passed; not set for CutSilent and CutRelays
 }
 
 // Describe tells users what was cut, and which setting would have prevented it.
@@ -47,6 +48,9 @@ func (c Cut) Describe(reason Reason) string {
 		return fmt.Sprintf("closed %s to %s for %s; %s allows a longer silence within the drain's timeout for "+
 			"standing connections, but a streamed response to a POST that is silent for that long can then be cut too",
 			countOf(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
+	case CutRelays:
+		return fmt.Sprintf("closed %s to %s for %s without waiting for silence, because it was getting events; use %s "+
+			"to give busy connections time", countOf(c.Count, "standing connection"), name, reason, settingTimeout)
 	default:
 		return fmt.Sprintf("closed %s to %s for %s %s", countOf(c.Count, "standing connection"), name, reason,
 			c.Limit.describeClosing())
@@ -109,7 +113,11 @@ func (d *Drain) recordStop(in Input) {
 		}
 		v.isStopped = true
 		work := totalWork(victim, in)
-		d.addCut(Cut{Victim: victim, Kind: CutSilent, Count: work.ClosedSilent})
+		closedEarly := Cut{Victim: victim, Kind: CutSilent, Count: work.ClosedSilent}
+		if v.hasClosedRelays {
+			closedEarly.Kind = CutRelays
+		}
+		d.addCut(closedEarly)
 		d.addCut(Cut{victim, CutRequests, work.requests() + work.Events, in.Limits.Requests})
 		if v.AwaitsCallbacks {
 			d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutCallbacks, Limit: in.Limits.Requests})

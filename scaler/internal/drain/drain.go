@@ -95,6 +95,7 @@ type victimState struct {
 	closingSince    time.Time // it got CloseAll
 	isNew           bool      // it was chosen in the latest step, so its work is not known yet
 	isStopped       bool      // its stop has been asked for
+	hasClosedRelays bool      // it has had CloseRelays
 	lastEvents
 }
 
@@ -107,8 +108,11 @@ type Report struct {
 	Served            int  // requests among OpenCalls that were taken for Orders.Serves; not among Admitted
 	ServedConnections int  // likewise, among Connections
 	Expired           int  // streams among Connections that a restart has admitted, and whose time is up
-	ClosedSilent      int  // connections that the edge has closed for CloseSilent
+	ClosedSilent      int  // connections that the edge has closed for CloseSilent or CloseRelays
 	Events            int  // open deliveries for Orders.TakesEvents; not among OpenCalls
+	EarlierEvents     int  // deliveries among OpenCalls from before the drain
+	ServedEvents      int  // deliveries among Served
+	HasTakenEvent     bool // a delivery has begun during the drain
 	HasReported       bool // false if the edge has not reported
 }
 
@@ -181,6 +185,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 		return nil, Wait, in.ScaleDownBlocker
 	}
 	next := cmp.Or(d, &Drain{StartedAt: in.Now}).withVictims(in)
+	in.EdgeReport = next.setDeliveriesApart(in)
 	next.updateAdmission(in)
 	next.closeEarly(in)
 	if !next.isPublished() && next.anyVictim(func(v *victimState) bool { return v.Routable }) {

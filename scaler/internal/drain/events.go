@@ -19,6 +19,44 @@ type lastEvents struct {
 	eventsFinishedAt time.Time // it was first seen without deliveries after eventsEndedAt
 }
 
+// setDeliveriesApart returns the edges' reports with all deliveries of a restart's victims counted as Events. Otherwise
+// a restart would wait for the earlier deliveries, and then again for those that have begun meanwhile.
+func (d *Drain) setDeliveriesApart(in Input) func(edge string, victim Victim) Report {
+	if !in.Limits.EndsEventsEarly || !in.DeliversEvents {
+		return in.EdgeReport
+	}
+	isApart := map[Victim]bool{}
+	for victim, v := range d.states {
+		isApart[victim] = !d.countsDeliveriesAsRequests(v, in)
+	}
+	return func(edge string, victim Victim) Report {
+		report := in.EdgeReport(edge, victim)
+		if isApart[victim] {
+			deliveries := report.EarlierEvents + report.ServedEvents
+			report.Events += deliveries
+			report.OpenCalls -= deliveries
+			report.Served -= report.ServedEvents
+		}
+		return report
+	}
+}
+
+// countsDeliveriesAsRequests reports whether somebody gains if a restart's victim finishes its earlier deliveries
+// before its last step. That costs no time unless another event follows.
+func (d *Drain) countsDeliveriesAsRequests(v *victimState, in Input) bool {
+	work := totalWork(v.Victim, in)
+	switch {
+	case v.isFinal:
+		return false
+	case !v.IsReady: // it gets no further event, and so has no last step
+		return true
+	case work.Connections > 0: // a client may be waiting for the result
+		return !work.HasTakenEvent || !in.Limits.ClosesRelays
+	}
+	canServeCallers := in.Limits.Serves && !d.isOverdue(v, servingLimit(in), in)
+	return canServeCallers && !work.HasTakenEvent
+}
+
 // updateEvents decides whether a victim gets events before its last step.
 func (v *victimState) updateEvents(in Input) {
 	switch {

@@ -168,3 +168,74 @@ func TestVictimThatHasMissedEventsIsNotSpared(t *testing.T) {
 	s.in.Replicas[1].OpenCalls = 1 // a request beyond its limit, while the other replica is idle
 	s.publishOrders().edgesDeliver(v, 1, 0).step(drain.Wait, "1 event", v)
 }
+
+// edgesHave records that edge-0 has the given work on a victim, and edge-1 nothing.
+func (s *script) edgesHave(v drain.Victim, work drain.Report) *script {
+	work.Version = s.edgesReport(v, 0, 0).reports["edge-0/"+v.Name].Version
+	work.HasReported = true
+	s.reports["edge-0/"+v.Name] = work
+	return s
+}
+
+func TestOnlyARestartEndsEventsWhileEarlierOnesAreInProgress(t *testing.T) {
+	t.Parallel()
+	v := victim(1)
+	hung := drain.Report{OpenCalls: 3, EarlierEvents: 3}
+	for _, reason := range []drain.Reason{drain.Sleep, drain.Override, drain.Autoscale} {
+		subscriberScript(t, 2, reason, defaultTimeouts).setTarget(1).step(drain.Publish, "", v).
+			edgesHave(v, hung).rereadEdgeList().step(drain.Wait, "3 open", v).expectEvents(v, true)
+	}
+	subscriberScript(t, 2, drain.RollingRestart, defaultTimeouts).setTarget(1).step(drain.Publish, "", v).
+		edgesHave(v, hung).rereadEdgeList().step(drain.Wait, "to stop sending events", v).expectEvents(v, false).
+		publishOrders().edgesHave(v, hung).advanceClock(300*time.Second-1).step(drain.Wait, "3 events in progress", v).
+		edgesDeliver(v, 0, 0).rereadEdgeList().step(drain.Stop, "", v)
+}
+
+func TestOnlyReplicaServesDuringALongDeliveryUntilAnotherEventComes(t *testing.T) {
+	t.Parallel()
+	v := victim(0)
+	s := subscriberScript(t, 1, drain.Restart, defaultTimeouts)
+	s.in.CallTimeout = 2 * time.Minute
+	s.step(drain.Publish, "", v).edgesHave(v, drain.Report{OpenCalls: 1, EarlierEvents: 1}).
+		advanceClock(3*time.Second).step(drain.Wait, "1 open", v)
+	if !s.orders(v).Serves {
+		t.Error("Serves = false, want true")
+	}
+	two := drain.Report{OpenCalls: 2, EarlierEvents: 1, Served: 1, ServedEvents: 1, HasTakenEvent: true}
+	s.edgesHave(v, two).step(drain.Publish, "", v).edgesHave(v, two).step(drain.Publish, "", v).
+		edgesHave(v, two).rereadEdgeList().step(drain.Wait, "to stop sending events", v).expectEvents(v, false)
+}
+
+func TestRestartClosesRelaysOnceNothingElseIsOpen(t *testing.T) {
+	t.Parallel()
+	v := victim(1)
+	withTimeout := drain.Timeouts{Operator: new(time.Minute)}
+	for name, c := range map[string]struct {
+		reason                  drain.Reason
+		timeouts                drain.Timeouts
+		requests, earlierEvents int
+		hasTakenEvent           bool
+		want                    wire.Closure
+	}{
+		"a relay":            {drain.RollingRestart, defaultTimeouts, 0, 0, true, drain.CloseRelays},
+		"a hung relay":       {drain.RollingRestart, defaultTimeouts, 0, 1, true, drain.CloseRelays},
+		"a request":          {drain.RollingRestart, defaultTimeouts, 1, 0, true, drain.CloseNone},
+		"no event":           {drain.RollingRestart, defaultTimeouts, 0, 0, false, drain.CloseSilent},
+		"one long event":     {drain.RollingRestart, defaultTimeouts, 0, 1, false, drain.CloseNone},
+		"--timeout":          {drain.RollingRestart, withTimeout, 0, 0, true, drain.CloseSilent},
+		"--timeout and hung": {drain.RollingRestart, withTimeout, 0, 1, true, drain.CloseNone},
+		"a scale-in":         {drain.Override, defaultTimeouts, 0, 0, true, drain.CloseNone},
+		"sleep":              {drain.Sleep, defaultTimeouts, 0, 0, true, drain.CloseNone},
+	} {
+		s := subscriberScript(t, 2, c.reason, c.timeouts).setTarget(1).step(drain.Publish, "", v)
+		s.edgesHave(v, drain.Report{
+			OpenCalls:     1 + c.requests + c.earlierEvents,
+			Connections:   1,
+			EarlierEvents: c.earlierEvents,
+			HasTakenEvent: c.hasTakenEvent,
+		}).step(drain.Wait, "open", v).expectEvents(v, true)
+		if got := s.orders(v).Closure; got != c.want {
+			t.Errorf("%s: Closure = %v, want %v", name, got, c.want)
+		}
+	}
+}

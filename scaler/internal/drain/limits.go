@@ -101,6 +101,11 @@ type Limits struct {
 	// ClosesSilent is true if WebSockets and event streams are closed as soon as they fall silent, once the replica
 	// has no request and passes its idle check.
 	ClosesSilent bool
+	// EndsEventsEarly is true if no event delivery delays a victim's last step, not even one from before the drain.
+	EndsEventsEarly bool
+	// ClosesRelays is true if ClosesSilent needs no silence from a victim that has taken an event during the drain,
+	// because it may be relaying events to its clients.
+	ClosesRelays bool
 	// AdmitsNested is true if victims take nested calls, because no replica remains and a call does not cancel the drain.
 	AdmitsNested bool
 	// Serves is true if victims take all calls again while the drain waits for long requests.
@@ -121,6 +126,8 @@ func LimitsFor(reason Reason, timeouts Timeouts) Limits {
 	limits.AdmitsNested = reason == Restart || reason == Pause || reason == GroupSwitch
 	limits.Serves = reason == Restart || reason == GroupSwitch
 	limits.ServesLate = reason == GroupSwitch
+	limits.EndsEventsEarly = reason == Restart || reason == RollingRestart
+	limits.ClosesRelays = limits.EndsEventsEarly && timeouts.Operator == nil
 	switch {
 	case reason == Watch: // the supervisor times this drain itself, so that it works without a scaler
 		return agentLimits(wire.WatchDrainTimeout, settingWatch)

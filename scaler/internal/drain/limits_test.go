@@ -72,6 +72,8 @@ func TestLimitsFor(t *testing.T) {
 			c.reason == drain.Watch || c.reason == drain.Removal
 		want.Serves = c.reason == drain.Restart || c.reason == drain.GroupSwitch
 		want.ServesLate = c.reason == drain.GroupSwitch
+		want.EndsEventsEarly = c.reason == drain.Restart || c.reason == drain.RollingRestart
+		want.ClosesRelays = want.EndsEventsEarly && c.timeouts.Operator == nil
 		if c.requests == manual {
 			want.Admitted = manual.Timeout
 		}

@@ -23,6 +23,7 @@ func totalWork(victim Victim, in Input) (total Report) {
 		total.Expired += report.Expired
 		total.Events += report.Events
 		total.ClosedSilent += report.ClosedSilent
+		total.HasTakenEvent = total.HasTakenEvent || report.HasTakenEvent
 	}
 	return total
 }
