@@ -9952,7 +9952,7 @@ type DrainReport struct {
 	// How many of the other open calls are events: those from before the drain, and those that are counted in served.
 	EarlierEvents uint32 `protobuf:"varint,15,opt,name=earlier_events,json=earlierEvents,proto3" json:"earlier_events,omitempty"`
 	ServedEvents  uint32 `protobuf:"varint,16,opt,name=served_events,json=servedEvents,proto3" json:"served_events,omitempty"`
-	// has_taken_event is set once the edge has begun a delivery to the replica during this drain.
+	// has_taken_event is set once a delivery that began during this drain has ended.
 	HasTakenEvent bool `protobuf:"varint,17,opt,name=has_taken_event,json=hasTakenEvent,proto3" json:"has_taken_event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -51,7 +51,6 @@ func (l *Lease) countOrdinaryEvent() {
 	l.isOrdinaryEvent = true
 	if l.isServed {
 		admitted.servedEvents++
-		admitted.hasTakenEvent.Store(true)
 	} else {
 		admitted.earlierEvents++
 	}
@@ -64,6 +63,7 @@ func (l *Lease) endOrdinaryEvent() {
 	l.isOrdinaryEvent = false
 	if l.isServed {
 		admitted.servedEvents--
+		admitted.hasTakenEvent.Store(true)
 	} else {
 		admitted.earlierEvents--
 	}
@@ -81,7 +81,6 @@ func (f *Function) admitEvent(r *Replica) (*Lease, bool) {
 		return nil, false
 	}
 	admitted.events++
-	admitted.hasTakenEvent.Store(true)
 	return &Lease{Replica: r, Function: f, countedCall: call, isAdmitted: true, isEvent: true}, true
 }
 

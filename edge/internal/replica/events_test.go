@@ -136,7 +136,7 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 	serving.Replicas[0].Serves = true
 	s.Apply(serving, &s.spec)
 	served, _ := f.TryLeaseForEvent("f-0")
-	expectReport("3 open, 1 earlier, 1 served, taken true")
+	expectReport("3 open, 1 earlier, 1 served, taken false")
 	earlier.End()
 	earlier.End()
 	served.End()
@@ -145,6 +145,7 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_READY, false)
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
 	expectReport("1 open, 0 earlier, 0 served, taken false")
-	f.TryLeaseForEvent("f-0")
-	expectReport("2 open, 0 earlier, 0 served, taken true")
+	admitted, _ := f.TryLeaseForEvent("f-0")
+	admitted.End()
+	expectReport("1 open, 0 earlier, 0 served, taken true")
 }

@@ -18,7 +18,7 @@ type admittedCalls struct {
 	events uint32 // see admitEvent
 
 	earlierEvents, servedEvents uint32      // see countOrdinaryEvent
-	hasTakenEvent               atomic.Bool // during the current drain
+	hasTakenEvent               atomic.Bool // a delivery of the current drain has ended
 }
 
 // KeepsSessions reports whether the replica is draining, but still takes the requests of its sessions.
@@ -83,6 +83,7 @@ func (l *Lease) endCall() {
 	switch {
 	case l.isEvent:
 		admitted.events--
+		admitted.hasTakenEvent.Store(true)
 	case l.isServed:
 		admitted.served--
 	default:

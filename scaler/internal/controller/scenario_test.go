@@ -54,18 +54,12 @@ const (
 //	SLIMFAAS_FULL=1 go test ./internal/controller -run TestScenarios -transcripts DIR
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	count := 200
-	if os.Getenv("SLIMFAAS_FULL") != "" {
-		count = 1000
-	} else if testing.Short() {
-		count = 40
-	}
 	var completedDrains uint64
 	var eventsDuringDrains, satisfiedPools int
-	for seed := range uint64(count) {
+	for seed := range scenarioCount() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newScenario(t, seed)
+				s := newScenario(t, seed, (*scenario).generate)
 				defer s.endTerm()
 				s.run()
 				completedDrains += s.term.Totals().CompletedDrains
@@ -85,6 +79,16 @@ func TestScenarios(t *testing.T) {
 	if completedDrains == 0 || eventsDuringDrains == 0 || satisfiedPools == 0 {
 		t.Error("want some of each, or else the scenarios show nothing")
 	}
+}
+
+func scenarioCount() uint64 {
+	switch {
+	case os.Getenv("SLIMFAAS_FULL") != "":
+		return 1000
+	case testing.Short():
+		return 40
+	}
+	return 200
 }
 
 // scenario plays everything around a leaderTerm, including its loop, one step at a time.
@@ -132,7 +136,7 @@ type operatorDeadline struct {
 	replicas []orchestrator.Replica
 }
 
-func newScenario(t *testing.T, seed uint64) *scenario {
+func newScenario(t *testing.T, seed uint64, generate func(*scenario, *rand.Rand)) *scenario {
 	s := &scenario{
 		t:                 t,
 		startedAt:         time.Now(),
@@ -145,7 +149,7 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 		operatorDeadlines: map[string][]operatorDeadline{},
 		explanations:      map[string]string{},
 	}
-	s.generate(rand.New(rand.NewPCG(seed, 0)))
+	generate(s, rand.New(rand.NewPCG(seed, 0)))
 	var workloads []orchestrator.Workload
 	for _, w := range s.workloads {
 		workloads = append(workloads, w.snapshot())

@@ -73,6 +73,11 @@ func (s *scenario) countBusyTime(now time.Time) {
 	s.reportedAt = now
 }
 
+// isNewerDelivery reports whether the call is an event that began during a drain.
+func (c *simulatedCall) isNewerDelivery() bool {
+	return c.kind == eventDelivery && (c.isEventOfDrain || c.isServed)
+}
+
 func (c *simulatedCall) isConnection() bool {
 	return c.kind == activeConnection || c.kind == silentConnection
 }
@@ -101,6 +106,9 @@ func (s *scenario) advanceCalls(now time.Time) {
 			}
 		}
 		hasEnded := !now.Before(c.endsAt)
+		if hasEnded && c.isNewerDelivery() && !s.drainingSince[c.function+"/"+c.incarnation].IsZero() {
+			s.workload(c.function).hasTakenEvent[c.incarnation] = true
+		}
 		if w := s.workload(c.function); hasEnded && c.isSync() && w.replicaLimit > 0 {
 			w.slotsInHandover[c.incarnation]++
 			s.events = append(s.events, scenarioEvent{now.Add(slotHandover), func() { w.slotsInHandover[c.incarnation]-- }})

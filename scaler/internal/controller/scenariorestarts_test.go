@@ -1,7 +1,11 @@
 package controller
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -11,6 +15,52 @@ import (
 
 // restartSlack is the time for the round trips of a drain's last step.
 const restartSlack = time.Second
+
+// TestSubscriberRestartScenarios makes the checks of TestScenarios, few of which restart a subscriber with clients.
+func TestSubscriberRestartScenarios(t *testing.T) {
+	t.Parallel()
+	for seed := range scenarioCount() {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newScenario(t, seed, (*scenario).generateSubscriberRestart)
+				defer s.endTerm()
+				s.run()
+			})
+		})
+	}
+}
+
+func (s *scenario) generateSubscriberRestart(random *rand.Rand) {
+	replicas := pick(random, "1", "2", "3")
+	s.addWorkload(random, "chat", map[string]string{
+		"SlimFaas/ReplicasMin":     replicas,
+		"SlimFaas/ReplicasAtStart": replicas,
+		"SlimFaas/SubscribeEvents": "news",
+	})
+	w := s.workloads[0]
+	readyAt := time.Now().Add(20 * time.Second)
+	for range random.IntN(4) {
+		c := &simulatedCall{
+			function:  w.Name,
+			duration:  pickSeconds(random, 10, 60),
+			kind:      pick(random, activeConnection, activeConnection, silentConnection, unansweredCall),
+			arrivedAt: readyAt,
+			endsAt:    readyAt.Add(simulatedCallTimeout),
+		}
+		s.schedule(readyAt, "call", func() { s.calls = append(s.calls, c) })
+	}
+	interval, duration := pickSeconds(random, 2, 4), pickSeconds(random, 0.01, 1, 10, 30)
+	for i := range time.Duration(12) {
+		s.schedule(readyAt.Add(i*interval), "publish", func() { s.publishEvent(w, duration) })
+	}
+	s.schedule(readyAt.Add(pickSeconds(random, 1, 5)), "restart", func() {
+		s.request(func() {
+			if refusal, err := s.term.Restart(s.ctx, w.Name); refusal != "" || err != nil {
+				s.t.Errorf("Restart() = %q, %v, want it accepted", refusal, err)
+			}
+		})
+	})
+}
 
 // checkRestartDeadlines fails the test if a restart's victim outlives the deliveries that were in progress when its
 // other work ended. That bounds each batch of a rolling restart, and the time for which any other restart holds calls.
@@ -78,13 +128,16 @@ func (s *scenario) awaitsOnlyEvents(now time.Time, w *simulatedWorkload, r *wire
 		if replica := w.find(victim.GetInstance()); replica == nil || replica.Phase != orchestrator.Ready {
 			return true // it gets no events
 		}
-		hasTakenEvent := w.hasTakenEvent[victim.GetInstance()]
-		return slices.ContainsFunc(s.callsOn(w.Name, victim.GetInstance()), func(c *simulatedCall) bool {
+		calls := s.callsOn(w.Name, victim.GetInstance())
+		deliveries := slices.DeleteFunc(slices.Clone(calls), func(c *simulatedCall) bool { return c.kind != eventDelivery })
+		mayBeRelaying := w.hasTakenEvent[victim.GetInstance()] || len(deliveries) > 1
+		keepsServing := reason == drain.Restart || slices.ContainsFunc(calls, (*simulatedCall).isConnection)
+		return slices.ContainsFunc(calls, func(c *simulatedCall) bool {
 			switch {
 			case c.isConnection():
-				return !hasTakenEvent || st.operatorTimeout != nil
-			case c.kind == eventDelivery: // callers are served during a long one, until another event comes
-				return reason == drain.Restart && !hasTakenEvent
+				return !mayBeRelaying || st.operatorTimeout != nil
+			case c.kind == eventDelivery: // callers are served during a long one, until newer ones pile up
+				return keepsServing && !slices.ContainsFunc(calls, (*simulatedCall).isNewerDelivery)
 			}
 			return true
 		})

@@ -39,7 +39,6 @@ func (s *scenario) publishEvent(w *simulatedWorkload, duration time.Duration) {
 				isEventOfDrain: !isUsable,
 			})
 			w.allDeliveries[r.GetInstance()] = append(w.allDeliveries[r.GetInstance()], s.calls[len(s.calls)-1])
-			w.hasTakenEvent[r.GetInstance()] = r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING
 			w.deliveries.begun += uint64(oneIf(isUsable))
 			s.eventsDuringDrains += int(oneIf(!isUsable))
 			continue

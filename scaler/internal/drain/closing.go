@@ -32,6 +32,8 @@ func (d *Drain) closeEarly(in Input) {
 		}
 		work := totalWork(victim, in)
 		hasConnections := work.Connections > 0
+		// The first event may still reach the clients, but deliveries that overlap might never leave a gap.
+		mayBeRelaying := work.HasTakenEvent || work.Events > 1
 		switch {
 		case v.Closure == CloseAll:
 		case hasConnections && d.isOverdue(v, in.Limits.Upgraded, in):
@@ -39,7 +41,7 @@ func (d *Drain) closeEarly(in Input) {
 				d.Cuts = append(d.Cuts, Cut{Victim: victim, Kind: CutUpgraded, Limit: in.Limits.Upgraded})
 			}
 			v.Closure = CloseUpgraded
-		case hasConnections && in.Limits.ClosesRelays && work.HasTakenEvent && v.hasOnlyConnections(in):
+		case hasConnections && in.Limits.ClosesRelays && mayBeRelaying && v.hasOnlyConnections(in):
 			v.Closure = CloseRelays
 			v.hasClosedRelays = true
 		case hasConnections && in.Limits.ClosesSilent && v.hasOnlyConnections(in):

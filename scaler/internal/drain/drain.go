@@ -112,7 +112,7 @@ type Report struct {
 	Events            int  // open deliveries for Orders.TakesEvents; not among OpenCalls
 	EarlierEvents     int  // deliveries among OpenCalls from before the drain
 	ServedEvents      int  // deliveries among Served
-	HasTakenEvent     bool // a delivery has begun during the drain
+	HasTakenEvent     bool // a delivery that began during the drain has ended
 	HasReported       bool // false if the edge has not reported
 }
 

@@ -42,19 +42,20 @@ func (d *Drain) setDeliveriesApart(in Input) func(edge string, victim Victim) Re
 }
 
 // countsDeliveriesAsRequests reports whether somebody gains if a restart's victim finishes its earlier deliveries
-// before its last step. That costs no time unless another event follows.
+// before its last step. That costs no time unless newer ones pile up.
 func (d *Drain) countsDeliveriesAsRequests(v *victimState, in Input) bool {
 	work := totalWork(v.Victim, in)
+	hasNewer := work.Events+work.ServedEvents > 0
 	switch {
 	case v.isFinal:
 		return false
 	case !v.IsReady: // it gets no further event, and so has no last step
 		return true
 	case work.Connections > 0: // a client may be waiting for the result
-		return !work.HasTakenEvent || !in.Limits.ClosesRelays
+		return !hasNewer || !in.Limits.ClosesRelays
 	}
-	canServeCallers := in.Limits.Serves && !d.isOverdue(v, servingLimit(in), in)
-	return canServeCallers && !work.HasTakenEvent
+	canServeCallers := in.Limits.Serves && d.lastHoldAt.IsZero() && !d.isOverdue(v, servingLimit(in), in)
+	return canServeCallers && !hasNewer
 }
 
 // updateEvents decides whether a victim gets events before its last step.

@@ -191,12 +191,12 @@ func TestOnlyARestartEndsEventsWhileEarlierOnesAreInProgress(t *testing.T) {
 		edgesDeliver(v, 0, 0).rereadEdgeList().step(drain.Stop, "", v)
 }
 
-func TestOnlyReplicaServesDuringALongDeliveryUntilAnotherEventComes(t *testing.T) {
+func TestOnlyReplicaServesDuringALongDeliveryUntilOthersPileUp(t *testing.T) {
 	t.Parallel()
 	v := victim(0)
 	s := subscriberScript(t, 1, drain.Restart, defaultTimeouts)
 	s.in.CallTimeout = 2 * time.Minute
-	s.step(drain.Publish, "", v).edgesHave(v, drain.Report{OpenCalls: 1, EarlierEvents: 1}).
+	s.step(drain.Publish, "", v).edgesHave(v, drain.Report{OpenCalls: 1, EarlierEvents: 1, HasTakenEvent: true}).
 		advanceClock(3*time.Second).step(drain.Wait, "1 open", v)
 	if !s.orders(v).Serves {
 		t.Error("Serves = false, want true")
@@ -211,27 +211,29 @@ func TestRestartClosesRelaysOnceNothingElseIsOpen(t *testing.T) {
 	v := victim(1)
 	withTimeout := drain.Timeouts{Operator: new(time.Minute)}
 	for name, c := range map[string]struct {
-		reason                  drain.Reason
-		timeouts                drain.Timeouts
-		requests, earlierEvents int
-		hasTakenEvent           bool
-		want                    wire.Closure
+		reason                          drain.Reason
+		timeouts                        drain.Timeouts
+		requests, earlierEvents, events int
+		hasTakenEvent                   bool
+		want                            wire.Closure
 	}{
-		"a relay":            {drain.RollingRestart, defaultTimeouts, 0, 0, true, drain.CloseRelays},
-		"a hung relay":       {drain.RollingRestart, defaultTimeouts, 0, 1, true, drain.CloseRelays},
-		"a request":          {drain.RollingRestart, defaultTimeouts, 1, 0, true, drain.CloseNone},
-		"no event":           {drain.RollingRestart, defaultTimeouts, 0, 0, false, drain.CloseSilent},
-		"one long event":     {drain.RollingRestart, defaultTimeouts, 0, 1, false, drain.CloseNone},
-		"--timeout":          {drain.RollingRestart, withTimeout, 0, 0, true, drain.CloseSilent},
-		"--timeout and hung": {drain.RollingRestart, withTimeout, 0, 1, true, drain.CloseNone},
-		"a scale-in":         {drain.Override, defaultTimeouts, 0, 0, true, drain.CloseNone},
-		"sleep":              {drain.Sleep, defaultTimeouts, 0, 0, true, drain.CloseNone},
+		"a relay":            {drain.RollingRestart, defaultTimeouts, 0, 0, 0, true, drain.CloseRelays},
+		"a hung relay":       {drain.RollingRestart, defaultTimeouts, 0, 1, 1, false, drain.CloseRelays},
+		"a request":          {drain.RollingRestart, defaultTimeouts, 1, 0, 0, true, drain.CloseNone},
+		"no event":           {drain.RollingRestart, defaultTimeouts, 0, 0, 0, false, drain.CloseSilent},
+		"one long event":     {drain.RollingRestart, defaultTimeouts, 0, 1, 0, true, drain.CloseNone},
+		"the first event":    {drain.RollingRestart, defaultTimeouts, 0, 0, 1, false, drain.CloseSilent},
+		"--timeout":          {drain.RollingRestart, withTimeout, 0, 0, 0, true, drain.CloseSilent},
+		"--timeout and hung": {drain.RollingRestart, withTimeout, 0, 1, 1, false, drain.CloseNone},
+		"a scale-in":         {drain.Override, defaultTimeouts, 0, 0, 0, true, drain.CloseNone},
+		"sleep":              {drain.Sleep, defaultTimeouts, 0, 0, 0, true, drain.CloseNone},
 	} {
 		s := subscriberScript(t, 2, c.reason, c.timeouts).setTarget(1).step(drain.Publish, "", v)
 		s.edgesHave(v, drain.Report{
 			OpenCalls:     1 + c.requests + c.earlierEvents,
 			Connections:   1,
 			EarlierEvents: c.earlierEvents,
+			Events:        c.events,
 			HasTakenEvent: c.hasTakenEvent,
 		}).step(drain.Wait, "open", v).expectEvents(v, true)
 		if got := s.orders(v).Closure; got != c.want {

@@ -101,7 +101,7 @@ type Limits struct {
 	// ClosesSilent is true if WebSockets and event streams are closed as soon as they fall silent, once the replica
 	// has no request and passes its idle check.
 	ClosesSilent bool
-	// EndsEventsEarly is true if no event delivery delays a victim's last step, not even one from before the drain.
+	// EndsEventsEarly is true if deliveries from before the drain may finish in a victim's last step.
 	EndsEventsEarly bool
 	// ClosesRelays is true if ClosesSilent needs no silence from a victim that has taken an event during the drain,
 	// because it may be relaying events to its clients.

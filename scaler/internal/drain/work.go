@@ -22,6 +22,7 @@ func totalWork(victim Victim, in Input) (total Report) {
 		total.Served += report.Served
 		total.Expired += report.Expired
 		total.Events += report.Events
+		total.ServedEvents += report.ServedEvents
 		total.ClosedSilent += report.ClosedSilent
 		total.HasTakenEvent = total.HasTakenEvent || report.HasTakenEvent
 	}
