@@ -37,16 +37,16 @@ const Message = ({ title, message, missing }) => html`
 const usedAttempts = (a) => (a.Status && hasFailed(a) ? a.Number : a.Number - 1);
 
 // roundsOf splits a call's attempts, oldest first, at its redrives. The queue keeps no record of those, but nothing
-// else lowers the count of attempts.
+// else restarts the count of attempts. A failed extra attempt only repeats its number.
 function roundsOf(call) {
   const rounds = [[]];
   let used = 0;
   for (const a of [...call.Attempts].reverse()) {
-    if (a.Number <= used) rounds.push([]);
+    if (a.Number === 1 && used > 0) rounds.push([]);
     rounds.at(-1).push(a);
     used = usedAttempts(a);
   }
-  return call.Tries < used ? [...rounds, []] : rounds;
+  return call.Tries === 0 && used > 0 ? [...rounds, []] : rounds;
 }
 
 // timeline returns the events in a call's history, each as [time, description, failed].
