@@ -129,15 +129,15 @@ func (s *scenario) awaitsOnlyEvents(now time.Time, w *simulatedWorkload, r *wire
 			return true // it gets no events
 		}
 		calls := s.callsOn(w.Name, victim.GetInstance())
-		deliveries := slices.DeleteFunc(slices.Clone(calls), func(c *simulatedCall) bool { return c.kind != eventDelivery })
-		mayBeRelaying := w.hasTakenEvent[victim.GetInstance()] || len(deliveries) > 1
+		newer := slices.DeleteFunc(slices.Clone(calls), func(c *simulatedCall) bool { return !c.isNewerDelivery() })
+		mayBeRelaying := w.hasTakenEvent[victim.GetInstance()] || len(newer) > 1
 		keepsServing := reason == drain.Restart || slices.ContainsFunc(calls, (*simulatedCall).isConnection)
 		return slices.ContainsFunc(calls, func(c *simulatedCall) bool {
 			switch {
 			case c.isConnection():
 				return !mayBeRelaying || st.operatorTimeout != nil
 			case c.kind == eventDelivery: // callers are served during a long one, until newer ones pile up
-				return keepsServing && !slices.ContainsFunc(calls, (*simulatedCall).isNewerDelivery)
+				return keepsServing && !c.isEventOfDrain && len(newer) < 2
 			}
 			return true
 		})

@@ -45,17 +45,17 @@ func (d *Drain) setDeliveriesApart(in Input) func(edge string, victim Victim) Re
 // before its last step. That costs no time unless newer ones pile up.
 func (d *Drain) countsDeliveriesAsRequests(v *victimState, in Input) bool {
 	work := totalWork(v.Victim, in)
-	hasNewer := work.Events+work.ServedEvents > 0
+	arePilingUp := work.Events+work.ServedEvents > 1
 	switch {
 	case v.isFinal:
 		return false
 	case !v.IsReady: // it gets no further event, and so has no last step
 		return true
 	case work.Connections > 0: // a client may be waiting for the result
-		return !hasNewer || !in.Limits.ClosesRelays
+		return !arePilingUp || !in.Limits.ClosesRelays
 	}
 	canServeCallers := in.Limits.Serves && d.lastHoldAt.IsZero() && !d.isOverdue(v, servingLimit(in), in)
-	return canServeCallers && !hasNewer
+	return canServeCallers && !arePilingUp
 }
 
 // updateEvents decides whether a victim gets events before its last step.

@@ -201,9 +201,9 @@ func TestOnlyReplicaServesDuringALongDeliveryUntilOthersPileUp(t *testing.T) {
 	if !s.orders(v).Serves {
 		t.Error("Serves = false, want true")
 	}
-	two := drain.Report{OpenCalls: 2, EarlierEvents: 1, Served: 1, ServedEvents: 1, HasTakenEvent: true}
-	s.edgesHave(v, two).step(drain.Publish, "", v).edgesHave(v, two).step(drain.Publish, "", v).
-		edgesHave(v, two).rereadEdgeList().step(drain.Wait, "to stop sending events", v).expectEvents(v, false)
+	hung := drain.Report{OpenCalls: 3, EarlierEvents: 1, Served: 2, ServedEvents: 2}
+	s.edgesHave(v, hung).step(drain.Publish, "", v).edgesHave(v, hung).step(drain.Publish, "", v).
+		edgesHave(v, hung).rereadEdgeList().step(drain.Wait, "to stop sending events", v).expectEvents(v, false)
 }
 
 func TestRestartClosesRelaysOnceNothingElseIsOpen(t *testing.T) {
@@ -218,13 +218,13 @@ func TestRestartClosesRelaysOnceNothingElseIsOpen(t *testing.T) {
 		want                            wire.Closure
 	}{
 		"a relay":            {drain.RollingRestart, defaultTimeouts, 0, 0, 0, true, drain.CloseRelays},
-		"a hung relay":       {drain.RollingRestart, defaultTimeouts, 0, 1, 1, false, drain.CloseRelays},
+		"a hung relay":       {drain.RollingRestart, defaultTimeouts, 0, 1, 2, false, drain.CloseRelays},
 		"a request":          {drain.RollingRestart, defaultTimeouts, 1, 0, 0, true, drain.CloseNone},
 		"no event":           {drain.RollingRestart, defaultTimeouts, 0, 0, 0, false, drain.CloseSilent},
-		"one long event":     {drain.RollingRestart, defaultTimeouts, 0, 1, 0, true, drain.CloseNone},
+		"one long event":     {drain.RollingRestart, defaultTimeouts, 0, 1, 1, true, drain.CloseNone},
 		"the first event":    {drain.RollingRestart, defaultTimeouts, 0, 0, 1, false, drain.CloseSilent},
 		"--timeout":          {drain.RollingRestart, withTimeout, 0, 0, 0, true, drain.CloseSilent},
-		"--timeout and hung": {drain.RollingRestart, withTimeout, 0, 1, 1, false, drain.CloseNone},
+		"--timeout and hung": {drain.RollingRestart, withTimeout, 0, 1, 2, false, drain.CloseNone},
 		"a scale-in":         {drain.Override, defaultTimeouts, 0, 0, 0, true, drain.CloseNone},
 		"sleep":              {drain.Sleep, defaultTimeouts, 0, 0, 0, true, drain.CloseNone},
 	} {
