@@ -216,7 +216,7 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
 		clockSkew, clockWithinTolerance, diskUsedRatio, diskPressureLevel, diskBallastBytes, writeStallSeconds,
 		diskFreeBytes, diskRejectRatio, diskShortfallBytes,
-		takesPartInElections,
+		takesPartInElections, memberCount,
 		busPeers, busClients, busSlowConsumers, busOverruns,
 		dataItems, dataBytes, dataUsedBytes, dataIdempotencyKeys,
 	} {
