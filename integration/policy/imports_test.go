@@ -97,6 +97,7 @@ var allowedImporters = map[string][]string{
 	"golang.org/x/text":           {"deploy/internal/detect"},
 	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube"},
 	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube"},
+	"mvdan.cc/sh":                 {"deploy/internal/manifest"},
 	"net/http/httputil":           {"integration/bench/proxy"},
 }
 

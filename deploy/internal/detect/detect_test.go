@@ -386,8 +386,8 @@ func TestProcfileEntriesBecomeProcessesAndJobs(t *testing.T) {
 		t.Errorf("SECRET of the function = %q, want hunter2 from .env", got)
 	}
 	// The job's command is `sh -c ./migrate`.
-	if j := m.Jobs; len(j) != 1 || j[0].Name != "release" || j[0].Command[2] != "./migrate" {
-		t.Errorf("Jobs = %+v, want only release, which runs ./migrate", j)
+	if j := m.Jobs; len(j) != 1 || j[0].Name != "release" || j[0].Command[2] != `./migrate "$@"` {
+		t.Errorf("Jobs = %+v, want only release, which runs ./migrate with the arguments", j)
 	}
 	if strings.Contains(string(app.Manifest), "hunter2") {
 		t.Error("the generated manifest contains a secret from .env")

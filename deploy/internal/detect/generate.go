@@ -41,7 +41,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	}
 	if plan.releaseCommand != "" {
 		node := mappingNode()
-		setField(node, "command", listNode(shellArgv(plan.releaseCommand)))
+		setField(node, "command", stringNode(plan.releaseCommand)) // a job has no placeholders
 		setEnvironmentFields(node, nil, plan.envFile)
 		setField(node, "annotations", stringMapNode(map[string]string{job.AnnotationJob: "true"}))
 		setField(jobs, "release", node)

@@ -147,6 +147,9 @@ type Job struct {
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
 	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // from SIGTERM to SIGKILL; 0 if not set
+
+	// MaxArgs is the number of arguments that Command can take, or nil for any number. See CheckArgs.
+	MaxArgs *int `json:"MaxArgs,omitempty"`
 }
 
 // Process is a long-running helper that runs beside the functions and never sleeps.

@@ -324,12 +324,9 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
 		b.addProblem(n, keyPath, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
 	}
-	out.Command = b.readCommand(n.get("command"), keyPath+".command")
+	out.Command, out.MaxArgs = b.readJobCommand(n.get("command"), keyPath+".command", out.Environment)
 	if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing")
-	} else if n.get("command").kind == scalar { // a shell command; "$@" appends the arguments that a run is started with
-		// The final "sh" becomes $0, so that the run's arguments start at $1.
-		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
 	annotations := b.readAnnotations(n.get("annotations"), keyPath+".annotations")
 	for _, text := range job.Warnings(annotations) {
@@ -369,6 +366,11 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	}
 	for _, text := range out.Configuration.Advice() {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
+	}
+	for _, schedule := range out.Configuration.Schedules {
+		if err := out.CheckArgs(schedule.Args); err != nil {
+			m.Warnings = append(m.Warnings, b.problemAt(n.get("command"), keyPath, "a schedule's runs will fail: "+err.Error()))
+		}
 	}
 	return out, true
 }

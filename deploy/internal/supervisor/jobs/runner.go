@@ -179,6 +179,10 @@ func (r *Runner) deleteOrRequestStop(name string, epoch uint64) (deleted bool, e
 // runWithRetries executes a run, and retries it up to its BackoffLimit. The run's deadline covers all
 // attempts together, and no attempt starts after it.
 func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
+	if err := checkInput(j, rn.requestedConfig); err != nil {
+		r.finishRun(rn, true, false, exitCodeRefused, err.Error(), "")
+		return
+	}
 	deadlineExpired := make(chan struct{})
 	startedAt := time.Now()
 	deadline := j.Configuration.Deadline(rn.effectiveConfig)
