@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
 // inheritedEnvNames are the variables that a component inherits besides those with its own prefix, such as
@@ -26,7 +27,7 @@ import (
 // Raft cluster that stores state) or a scaler (which decides how many replicas run). Together they form a
 // stack.
 var inheritedEnvNames = []string{
-	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT", "RUNTIME_TUNING",
+	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "RUNTIME_TUNING",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
 }
 
@@ -275,7 +276,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	prefix := strings.ToUpper(program) + "_"
 	for k, v := range p.environ {
 		if p.dockerDriverDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") ||
-			slices.Contains(inheritedEnvNames, k) {
+			slices.Contains(inheritedEnvNames, k) || isValidLogSetting(k, v) {
 			env[k] = v
 		}
 	}
@@ -290,6 +291,18 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 		// Keep enough output to quote the last line if the process fails.
 		OutputTailBytes: maxErrorLineBytes,
 	}
+}
+
+// isValidLogSetting reports whether a variable is LOG_LEVEL or LOG_FORMAT with a value that the components accept.
+// Applications use the same names, with values of their own.
+func isValidLogSetting(name, value string) bool {
+	switch name {
+	case "LOG_LEVEL":
+		return new(settings.Level).UnmarshalText([]byte(value)) == nil
+	case "LOG_FORMAT":
+		return (&settings.Log{Format: value}).Validate() == nil
+	}
+	return false
 }
 
 // envList returns env as NAME=value lines, sorted by name.

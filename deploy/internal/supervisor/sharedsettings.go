@@ -122,7 +122,7 @@ func programOfSetting(name string) string {
 	switch prefix, _, _ := strings.Cut(name, "_"); prefix {
 	case "EDGE", "QUEUE", "SCALER":
 		return strings.ToLower(prefix)
-	case "LOG", "OTEL", "RUNTIME":
+	case "OTEL", "RUNTIME": // LOG_LEVEL and LOG_FORMAT are usually meant for the application
 		return "edge"
 	}
 	return ""

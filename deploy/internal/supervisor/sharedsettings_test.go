@@ -37,7 +37,8 @@ func TestDescribeIgnoredSettings(t *testing.T) {
 	for _, c := range []struct{ stack, client, want string }{
 		{"EDGE_DRAIN=1s", "EDGE_DRAIN=1s", ""},
 		{"EDGE_DRAIN=1s", "", ""},
-		{"EDGE_DRAIN=1s", "EDGE_DRAIN=2s SCALER_X=1 LOG_LEVEL=debug", "EDGE_DRAIN, LOG_LEVEL, SCALER_X: it was"},
+		{"EDGE_DRAIN=1s", "EDGE_DRAIN=2s SCALER_X=1 LOG_LEVEL=debug", "EDGE_DRAIN, SCALER_X: it was"},
+		{"", "LOG_LEVEL=verbose LOG_FORMAT=json", ""},
 		{"", "EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS: it was"},
 		{"EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_PUBLIC_ADDRESS: it was"},
 		{"EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS=:0", ""},
@@ -61,9 +62,9 @@ func TestDescribeIgnoredSettings(t *testing.T) {
 func TestDescribeOlderStack(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ address, environ, want string }{
-		{"127.0.0.1:0", "EDGE_OWN_HOSTS=x;LOG_LEVEL=;HOME=/", `^$`},
+		{"127.0.0.1:0", "EDGE_OWN_HOSTS=x;EDGE_DRAIN=;HOME=/", `^$`},
 		{":0", "", `^warning: anyone on the network [^\n]*$`},
-		{"127.0.0.1:0", "LOG_LEVEL=x;EDGE_PUBLIC_ADDRESS=:0", `ignores this shell's EDGE_PUBLIC_ADDRESS, LOG_LEVEL,`},
+		{"127.0.0.1:0", "LOG_LEVEL=x;EDGE_PUBLIC_ADDRESS=:0", `ignores this shell's EDGE_PUBLIC_ADDRESS, because`},
 	} {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", c.address)
 		if err != nil {
@@ -74,6 +75,19 @@ func TestDescribeOlderStack(t *testing.T) {
 		listener.Close()
 		if !regexp.MustCompile(c.want).MatchString(got) {
 			t.Errorf("DescribeOlderStack() on %s with %q = %q, want %q", c.address, c.environ, got, c.want)
+		}
+	}
+}
+
+func TestComponentsGetOnlyValidLogSettings(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{
+		"LOG_LEVEL=debug": "debug", "LOG_LEVEL=WARNING": "WARNING", "LOG_LEVEL=verbose": "", "LOG_LEVEL=3": "",
+		"LOG_FORMAT=json": "json", "LOG_FORMAT=JSON": "text", "LOG_FORMAT=pretty": "text",
+	} {
+		name, _, _ := strings.Cut(variable, "=")
+		if got := planWith(variable).settingOf("queue", name); got != want {
+			t.Errorf("with %s, the queue gets %q, want %q", variable, got, want)
 		}
 	}
 }
