@@ -19,7 +19,8 @@ import (
 
 // validateCommand returns the command that checks files before they are deployed.
 func validateCommand(environ []string) *cobra.Command {
-	return &cobra.Command{
+	var envFiles []string
+	c := &cobra.Command{
 		Use:   "validate [FILE…]",
 		Short: "Check manifests, Compose files and Helm values for errors",
 		Long: `Check the SlimFaas annotations and settings in local manifests, Compose files, Kubernetes manifests and
@@ -38,10 +39,15 @@ The exit status is 0 if all files are valid, otherwise 2.`,
 				}
 				files = []string{file}
 			}
+			for _, envFile := range envFiles {
+				if _, err := os.Stat(envFile); err != nil {
+					return program.UsageErrorf("reading --env-file: %w", err)
+				}
+			}
 			hasErrors := false
 			reports := make([]*check.Report, len(files))
 			for i, file := range files {
-				report, err := validateFile(c, environ, file)
+				report, err := validateFile(c, environ, envFiles, file)
 				if err != nil {
 					return err
 				}
@@ -63,6 +69,9 @@ The exit status is 0 if all files are valid, otherwise 2.`,
 			return nil
 		},
 	}
+	c.Flags().StringArrayVar(&envFiles, "env-file", nil,
+		"file of NAME=value lines for ${NAME} in a local manifest or Compose file")
+	return c
 }
 
 // findManifest returns the manifest of the working directory or of its nearest parent that has one.
@@ -92,7 +101,7 @@ func printFindings(c *cobra.Command, file string, findings []check.Finding) {
 
 // validateFile checks one file and prints the result. A local manifest is passed to `slimfaas local validate`
 // instead, and yields an empty report.
-func validateFile(c *cobra.Command, environ []string, file string) (*check.Report, error) {
+func validateFile(c *cobra.Command, environ, envFiles []string, file string) (*check.Report, error) {
 	in := c.InOrStdin()
 	if file != "-" {
 		opened, err := os.Open(file)
@@ -106,11 +115,15 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", file, err)
 	}
-	report, err := check.CheckFile(c.Context(), content, check.Source{Path: file, Environ: environ})
+	report, err := check.CheckFile(c.Context(), content, check.Source{Path: file, Environ: environ, EnvFiles: envFiles})
 	if errors.Is(err, check.ErrLocalManifest) {
 		// The second argument selects where a stack's programs come from. It has no effect on validation.
 		local := local.New(environ, local.SameExecutable)
-		local.SetArgs([]string{"validate", "-f", file})
+		args := []string{"validate", "-f", file}
+		for _, envFile := range envFiles {
+			args = append(args, "--env-file", envFile)
+		}
+		local.SetArgs(args)
 		local.SetOut(c.OutOrStdout())
 		local.SetErr(c.ErrOrStderr())
 		local.SilenceErrors = true

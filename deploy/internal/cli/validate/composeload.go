@@ -20,8 +20,9 @@ import (
 
 // Source is where a file comes from. Compose files refer to variables, and to other files by relative paths.
 type Source struct {
-	Path    string // "-" or empty for standard input
-	Environ []string
+	Path     string // "-" or empty for standard input
+	Environ  []string
+	EnvFiles []string // as in Compose, they replace the .env beside the file
 }
 
 // resolveCompose replaces the services of a Compose file, and what they refer to, with those that Compose makes of it.
@@ -49,13 +50,13 @@ func (r *Report) resolveCompose(ctx context.Context, root *yaml.Node, source Sou
 	r.interpolateLabels(services, variables)
 }
 
-// readVariables returns the environment, completed by the .env beside the file. After an error, it lacks the latter.
+// readVariables returns the environment, completed by the env files. After an error, it lacks the latter.
 func (s Source) readVariables() (types.Mapping, error) {
 	variables := types.NewMapping(s.Environ)
-	var files []string
+	files := s.EnvFiles
 	path := filepath.Join(filepath.Dir(s.Path), ".env")
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
-		files = append(files, path)
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && len(files) == 0 {
+		files = []string{path}
 	}
 	fromFile, err := dotenv.GetEnvFromFile(variables, files)
 	if err != nil {
