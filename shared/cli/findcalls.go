@@ -64,7 +64,7 @@ func (e *Edge) listCalls(ctx context.Context, c *cobra.Command, query url.Values
 	case list.retention > 0:
 		defer fmt.Fprintf(c.ErrOrStderr(), "Succeeded and cancelled calls stay for %s, or as long as their stored "+
 			"response. Stream deliveries are not listed.\n", typed.FormatDuration(list.retention))
-		return printCalls(c, list.text, callTableHeader("FINISHED"), limit, "No async call has finished recently.")
+		return printCalls(c, list.text, callListHeader("FINISHED"), limit, "No async call has finished recently.")
 	case len(list.calls) == 0:
 		defer e.printDeadLettersHint(ctx, c, function)
 	}

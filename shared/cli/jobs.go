@@ -66,6 +66,9 @@ func (cs commandSet) runCommand() *cobra.Command {
 			if err == nil {
 				err = json.Unmarshal(resp, &acceptedRun)
 			}
+			if err == nil && (*wait || *logs) && !*asJSON {
+				defer e.reportQueuedRun(ctx, c.ErrOrStderr(), args[0], acceptedRun.ID)()
+			}
 			if err == nil && *logs {
 				err = e.Logs(ctx, c.OutOrStdout(), Logs{Name: args[0], Run: acceptedRun.ID, Lines: 1000, Follow: true})
 			}

@@ -241,14 +241,13 @@ func (o *overview) print(out io.Writer, suggest wire.Suggester) error {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		hint := ""
+		hasRemedy := slices.ContainsFunc(o.Issues, f.isSubjectOf) && f.IssueKind != deadLettersIssueKind
 		switch start := f.LastFailedStart; {
 		case start.Cause != "" && f.IssueKind != crashingIssueKind && f.State != "Crashing":
 			hint = fmt.Sprintf("The last start of %s failed (%s): %s", f.Name, start.Cause, start.Detail)
-		case slices.ContainsFunc(o.Issues, f.isSubjectOf) && f.Warning == "" && f.IssueKind != deadLettersIssueKind:
-			continue // the issue has a remedy
-		case f.needsExplanation():
+		case f.needsExplanation() && !hasRemedy:
 			hint = f.Name + " is not ready: " + f.Code().Describe(f.Reason)
-			if f.IssueText != "" {
+			if f.IssueText != "" && f.IssueKind != deadLettersIssueKind {
 				hint = f.IssueText
 			}
 		case f.Warning != "":

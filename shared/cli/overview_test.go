@@ -105,3 +105,23 @@ func TestMergedIssueIsNotRepeatedForEachFunction(t *testing.T) {
 		t.Errorf("want the crashes once, and a hint for db:\n%s", &out)
 	}
 }
+
+func TestIssueIsPrintedOnceBelowTheTable(t *testing.T) {
+	t.Parallel()
+	const text = "mailer has an issue."
+	for _, issue := range []function.Issue{{Kind: deadLettersIssueKind}, {Kind: crashingIssueKind}} {
+		issue.Function, issue.Text = "mailer", text
+		listing := overview{Functions: make([]listedFunction, 1)}
+		listing.Issues = []function.Issue{issue}
+		f := &listing.Functions[0]
+		f.Name, f.State, f.Reason, f.Warning = "mailer", "Crashing", "exit status 1", "unknown annotation"
+		f.IssueKind, f.IssueText = issue.Kind, text
+		var out strings.Builder
+		if err := listing.print(&out, wire.Suggester{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Count(out.String(), "\n"+text); got != 1 {
+			t.Errorf("the issue is printed %d times, want once:\n%s", got, &out)
+		}
+	}
+}
