@@ -69,14 +69,16 @@ func (s *stack) processSpec(proc manifest.Process, port int, url string) process
 		argv[i] = manifest.Expand(word, port, 0)
 	}
 	return process.Spec{
-		Name:            prefixedProcessName(proc.Name),
-		Argv:            argv,
-		Dir:             proc.Dir,
-		Env:             envList(env),
-		Owner:           notice.ProcessOwner(proc.Name),
-		GracePeriod:     cmp.Or(proc.ShutdownTimeout, processGracePeriod),
-		OpenStdin:       true,
-		OutputTailBytes: process.ExplainedOutputBytes,
+		Name:                 prefixedProcessName(proc.Name),
+		Argv:                 argv,
+		Dir:                  proc.Dir,
+		Env:                  envList(env),
+		Owner:                notice.ProcessOwner(proc.Name),
+		GracePeriod:          cmp.Or(proc.ShutdownTimeout, processGracePeriod),
+		OpenStdin:            true,
+		OutputTailBytes:      process.ExplainedOutputBytes,
+		Ports:                []int{port},
+		RestartsAfterSuccess: proc.Restart == manifest.RestartAlways,
 	}
 }
 

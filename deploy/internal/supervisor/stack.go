@@ -76,6 +76,13 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer state.unlock()
+	leftovers, sparedNote, err := process.KillLeftovers(state.dir, state.path("pids"))
+	if len(leftovers) > 0 {
+		o.Log.Warn("killed processes left by an earlier run", "processes", strings.Join(leftovers, ", "))
+	}
+	if err != nil {
+		return err
+	}
 	if err := prepareStateDir(state, o); err != nil {
 		return err
 	}
@@ -97,17 +104,21 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	processManager, err := process.NewManager(process.Options{
-		StateDir: state.dir,
-		PidDir:   state.path("pids"),
-		LogDir:   state.path("logs"),
-		Output:   o.Output,
-		Log:      o.Log,
+		StateDir:      state.dir,
+		PidDir:        state.path("pids"),
+		LogDir:        state.path("logs"),
+		Output:        o.Output,
+		Log:           o.Log,
+		SpareDetached: o.AcceptClients,
 	})
 	if err != nil {
 		return err
 	}
 	st := newStack(o, state, assignedPorts, processManager, executables)
 	st.clientMessages = append(portNotes, st.plan.describeNetworkAccess()...)
+	if sparedNote != "" {
+		st.clientMessages = append(st.clientMessages, "after a crash of SlimFaas, "+sparedNote)
+	}
 	if o.DockerDriverDir == "" {
 		st.reportDashboardPortFallback()
 	}
@@ -169,16 +180,8 @@ func (s *stack) serve(ctx context.Context, token string) error {
 	return err
 }
 
-// prepareStateDir kills the processes that an earlier run left behind, deletes old data if the options ask
-// for that, and creates the subdirectories and secrets.
+// prepareStateDir deletes old data if the options ask for that, and creates the subdirectories and secrets.
 func prepareStateDir(state stateDir, o Options) error {
-	leftovers, err := process.KillLeftovers(state.dir, state.path("pids"))
-	if len(leftovers) > 0 {
-		o.Log.Warn("killed processes left by an earlier run", "processes", strings.Join(leftovers, ", "))
-	}
-	if err != nil {
-		return err
-	}
 	if o.Clean || o.Manifest.State.Ephemeral {
 		if err := state.deleteData(o.Clean); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -26,7 +27,13 @@ func testMain(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	testManager, err = NewManager(Options{StateDir: dir, PidDir: dir, LogDir: dir, Log: slog.New(slog.DiscardHandler)})
+	testManager, err = NewManager(Options{
+		StateDir:      dir,
+		PidDir:        dir,
+		LogDir:        dir,
+		Log:           slog.New(slog.DiscardHandler),
+		SpareDetached: runtime.GOOS == "linux", // elsewhere, every use of setsid would be spared
+	})
 	if err != nil {
 		panic(err)
 	}

@@ -1,11 +1,14 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,24 +19,82 @@ import (
 // killTimeout is how long to wait for processes to exit after SIGKILL.
 const killTimeout = 5 * time.Second
 
-// killMarked kills all processes that carry the mark of stateDir, and repeats until none is left. The mark is
-// a pair of environment variables that the supervisor (this program) gives each child and that descendants
-// inherit. They name the supervisor's state directory and the child. reap must collect exited children and
-// report whether any remain.
-func killMarked(stateDir string, reap func() bool) error {
-	deadline := time.Now().Add(killTimeout)
-	for {
-		remainingPIDs := markedPIDs(stateDir)
-		for _, pid := range remainingPIDs {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
+// leftoverSearch finds the processes of a state directory's supervisors, by their marks and by member records.
+type leftoverSearch struct {
+	stateDir string
+	records  []memberRecord
+	scope    stopScope
+}
+
+func newLeftoverSearch(stateDir string, records ...memberRecord) *leftoverSearch {
+	s := &leftoverSearch{stateDir: stateDir, records: records, scope: stopScope{sessions: map[int]bool{}}}
+	for _, record := range records {
+		s.scope.ports = append(s.scope.ports, record.Ports...)
+	}
+	return s
+}
+
+// supervisorSessionOf returns the Manager.sessionID of the supervisor from which a process descends, if any.
+func (s *leftoverSearch) supervisorSessionOf(info procInfo) (sessionID int, found bool) {
+	for _, record := range s.records {
+		if startTicks, ok := record.StartTicksByPID[info.pid]; ok && startTicks == info.startTicks {
+			return record.SessionID, true
 		}
-		if hasChildren := reap(); len(remainingPIDs) == 0 && !hasChildren {
+	}
+	if envValue(info.pid, envStateDir) != s.stateDir {
+		return 0, false
+	}
+	mark := envValue(info.pid, envProcessMark) // empty if the process has begun to exit or exec since
+	return sessionOfMark(mark), mark != ""
+}
+
+// scan extends the scope, and returns the running processes, except this one, by pid.
+func (s *leftoverSearch) scan() (toKill, spared map[int]procInfo) {
+	all := slices.DeleteFunc(listProcesses(), func(info procInfo) bool {
+		return info.isZombie || info.pid <= 1 || info.pid == os.Getpid()
+	})
+	toKill = map[int]procInfo{}
+	hasLeftover := map[int]bool{} // by session
+	for _, info := range all {
+		if sessionID, found := s.supervisorSessionOf(info); found {
+			toKill[info.pid], hasLeftover[info.sessionID] = info, true
+			s.scope.sessions[cmp.Or(sessionID, info.sessionID)] = true // with 0, its supervisor spares nothing
+		}
+	}
+	// The detached parent of a marked process may have overwritten its own mark, as Chromium does.
+	related := withDescendants(all, func(info procInfo) bool {
+		return hasLeftover[info.sessionID] && !s.scope.sessions[info.sessionID]
+	})
+	s.scope.claimListeners(related)
+	spared = s.scope.findDetached(related)
+	for pid := range spared {
+		delete(toKill, pid)
+	}
+	return toKill, spared
+}
+
+// killAll kills the processes that are not spared, and repeats until none is left. reap must collect exited children
+// and report whether any remain to be waited for.
+func (s *leftoverSearch) killAll(reap func() bool) error {
+	deadline := time.Now().Add(killTimeout)
+	killed := map[int]procInfo{} // a dying process loses its mark before it closes its ports
+	for {
+		remaining, _ := s.scan()
+		for pid, info := range remaining {
+			if syscall.Kill(pid, syscall.SIGKILL) == nil {
+				killed[pid] = info
+			}
+		}
+		hasChildren := reap()
+		if len(killed) == 0 && !hasChildren {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("killing child processes: %v still running after %v", remainingPIDs, killTimeout)
+			return fmt.Errorf("killing child processes: %v still running after %v",
+				slices.Sorted(maps.Keys(killed)), killTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
+		maps.DeleteFunc(killed, func(pid int, info procInfo) bool { return !isAlive(pid, info.startTicks) })
 	}
 }
 
@@ -41,39 +102,50 @@ func killMarked(stateDir string, reap func() bool) error {
 // returns their names. It finds them by the environment variables that the supervisor gave them, and by the
 // pid files and member records, which it removes. For a pid file it kills the whole process group. The caller must
 // hold the lock of the state directory.
-func KillLeftovers(stateDir, pidDir string) ([]string, error) {
-	entries, err := os.ReadDir(pidDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("reading the pid directory: %w", err)
+//
+// It spares what that supervisor would have spared. If the supervisor has crashed, sparedNote names those processes.
+func KillLeftovers(stateDir, pidDir string) (killedNames []string, sparedNote string, err error) {
+	entries, readErr := os.ReadDir(pidDir)
+	if readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
+		return nil, "", fmt.Errorf("reading the pid directory: %w", readErr)
 	}
-	var killedNames []string
+	var paths []string
+	var records []memberRecord
 	for _, e := range entries {
 		path := filepath.Join(pidDir, e.Name())
-		extension := filepath.Ext(e.Name())
-		name := strings.TrimSuffix(e.Name(), extension)
-		switch extension {
+		switch filepath.Ext(path) {
 		case ".pid":
 			if pid, startTicks, err := readPidFile(path); err == nil && isAlive(pid, startTicks) {
-				killedNames = append(killedNames, name)
+				killedNames = append(killedNames, strings.TrimSuffix(e.Name(), ".pid"))
 				_ = syscall.Kill(-pid, syscall.SIGKILL)
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
 		case membersSuffix:
-			for _, pid := range killRecordedMembers(path) {
-				killedNames = append(killedNames, fmt.Sprintf("process %d of %s", pid, name))
-			}
+			records = append(records, readMemberRecord(path))
 		default:
 			continue
 		}
+		paths = append(paths, path)
+	}
+	search := newLeftoverSearch(stateDir, records...)
+	toKill, spared := search.scan()
+	for pid, info := range toKill {
+		origin := cmp.Or(envValue(pid, envProcessMark), info.name)
+		killedNames = append(killedNames, fmt.Sprintf("process %d of %s", pid, origin))
+	}
+	if len(toKill) > 0 {
+		err = search.killAll(func() bool { return false }) // the leftovers are not children of this program
+		_, spared = search.scan()
+	}
+	for _, path := range paths {
 		if err := os.Remove(path); err != nil {
-			return killedNames, fmt.Errorf("removing an old pid file: %w", err)
+			return killedNames, "", fmt.Errorf("removing an old pid file: %w", err)
 		}
 	}
-	for _, pid := range markedPIDs(stateDir) {
-		killedNames = append(killedNames, fmt.Sprintf("process %d of %s", pid, envValue(pid, envProcessMark)))
+	if len(paths) > 0 {
+		sparedNote = describeSpared(spared)
 	}
-	// The leftovers are not children of this program, so there is nothing to reap.
-	return killedNames, killMarked(stateDir, func() bool { return false })
+	return killedNames, sparedNote, err
 }
 
 // writePidFile stores the pid and start time (startTicks) of p. Pids are reused, but the two together

@@ -21,6 +21,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -42,7 +43,7 @@ const (
 // pipe open indefinitely.
 const outputDrainTimeout = time.Second
 
-// Options configure a Manager. All fields except Output are required.
+// Options configure a Manager. All fields except Output and SpareDetached are required.
 type Options struct {
 	StateDir string // absolute path; part of the mark of every child
 	PidDir   string // holds a pid file for each running child
@@ -51,12 +52,16 @@ type Options struct {
 	// safe for concurrent use. If it is nil, each process name gets a log file in LogDir.
 	Output io.Writer
 	Log    *slog.Logger
+	// SpareDetached leaves the descendants running that have detached themselves, such as a browser. Stop, Done and
+	// Close do not wait for them, and KillLeftovers spares them too.
+	SpareDetached bool
 }
 
 // Manager starts and reaps the children of this program. It reaps every child, so a program may have only one
 // Manager and must not start children in any other way while the Manager is open.
 type Manager struct {
 	opts              Options
+	sessionID         int // of this program; 0 unless Options.SpareDetached is set
 	devNull           *os.File
 	startRequests     chan startRequest // served by forkLoop
 	sweepRequested    notify.Signal     // asks sweepLoop to look for stray descendants of a process that has shut down
@@ -97,6 +102,10 @@ type Spec struct {
 	OpenStdin bool
 	// NoLog keeps the output only in memory, for a short command that runs often.
 	NoLog bool
+	// Ports are those of the application. A descendant that listens on one is never spared. Zeros are ignored.
+	Ports []int
+	// RestartsAfterSuccess says that the caller starts the command again even if it exits with status 0.
+	RestartsAfterSuccess bool
 }
 
 // Process is one started child.
@@ -106,7 +115,7 @@ type Process struct {
 	StartedAt time.Time
 
 	manager    *Manager
-	mark       string             // its value of envProcessMark: the name, "#" and a serial number
+	mark       string             // its value of envProcessMark: NAME#SERIAL@SESSION, with Manager.sessionID
 	startTicks uint64             // start time in the system's own unit; see procInfo
 	exited     chan struct{}      // closed when the process itself has been reaped
 	status     syscall.WaitStatus // valid once exited is closed
@@ -121,8 +130,13 @@ type Process struct {
 	outputDone chan struct{} // closed when all of its output has been read
 	outputTail tailBuffer
 
+	owner         notice.Owner
+	declaredPorts []int // Spec.Ports
+	detectedPort  atomic.Int32
+
 	recordMu        sync.Mutex
 	recordedMembers map[int]procInfo // what updateRecord has last stored; nil before that
+	recordedPorts   []int
 }
 
 // startRequest asks forkLoop to start a process.
@@ -160,6 +174,9 @@ func NewManager(o Options) (*Manager, error) {
 		liveMarks:      map[string]bool{},
 		logs:           map[string]*logFile{},
 		lastWarnings:   map[notice.Owner][]string{},
+	}
+	if o.SpareDetached {
+		m.sessionID, _ = unix.Getsid(0) // cannot fail for the calling process
 	}
 	signal.Notify(m.sigchld, unix.SIGCHLD)
 	m.loops.Go(m.forkLoop)
@@ -228,7 +245,7 @@ func (m *Manager) openStdin(spec Spec) (stdin *os.File, release func(), err erro
 func (m *Manager) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
 	m.mu.Lock()
 	m.startCount++
-	mark := fmt.Sprintf("%s#%d", spec.Name, m.startCount)
+	mark := fmt.Sprintf("%s#%d@%d", spec.Name, m.startCount, m.sessionID)
 	m.mu.Unlock()
 	env := make([]string, 0, len(spec.Env)+2)
 	for _, line := range spec.Env {
@@ -296,6 +313,8 @@ func (m *Manager) forkOne(r startRequest) (*Process, error) {
 		StartedAt:     time.Now(),
 		manager:       m,
 		mark:          r.mark,
+		owner:         r.spec.Owner,
+		declaredPorts: r.spec.Ports,
 		exited:        make(chan struct{}),
 		done:          make(chan struct{}),
 		outputDone:    make(chan struct{}),
@@ -369,7 +388,8 @@ func (m *Manager) sweepLoop() {
 		case <-m.quit:
 			return
 		case <-m.sweepRequested:
-			for _, pid := range markedPIDs(m.opts.StateDir) {
+			marked, _ := newLeftoverSearch(m.opts.StateDir).scan()
+			for pid := range marked {
 				mark := envValue(pid, envProcessMark)
 				m.mu.Lock()
 				if _, isDirectChild := m.running[pid]; !isDirectChild && !m.liveMarks[mark] && mark != "" {
@@ -391,7 +411,13 @@ func (m *Manager) Close() error {
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 	}
 	m.mu.Unlock()
-	err := killMarked(m.opts.StateDir, func() bool { return m.reap() })
+	err := newLeftoverSearch(m.opts.StateDir).killAll(func() bool {
+		hasChildren := m.reap()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		// Spared orphans remain children of this program.
+		return hasChildren && (m.sessionID == 0 || len(m.running) > 0)
+	})
 	signal.Stop(m.sigchld)
 	close(m.quit)
 	m.loops.Wait()

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
@@ -27,6 +27,8 @@ const (
 type memberRecord struct {
 	BootID          string         `json:"bootId"` // start times repeat after a reboot
 	StartTicksByPID map[int]uint64 `json:"startTicks"`
+	SessionID       int            `json:"sessionId,omitempty"` // Manager.sessionID
+	Ports           []int          `json:"ports,omitempty"`
 }
 
 // RecordMembersSoon stores the pids and start times of p's process group and descendants, for KillLeftovers. The
@@ -66,10 +68,17 @@ func (p *Process) updateRecord(findMembers func() map[int]procInfo) {
 	}
 	members := findMembers()
 	delete(members, p.PID) // it has the pid file
-	if maps.EqualFunc(members, p.recordedMembers, func(a, b procInfo) bool { return a.startTicks == b.startTicks }) {
+	ports := p.ownPorts()
+	isSame := maps.EqualFunc(members, p.recordedMembers, func(a, b procInfo) bool { return a.startTicks == b.startTicks })
+	if isSame && (len(members) == 0 || slices.Equal(ports, p.recordedPorts)) {
 		return
 	}
-	record := memberRecord{BootID: bootID(), StartTicksByPID: map[int]uint64{}}
+	record := memberRecord{
+		BootID:          bootID(),
+		StartTicksByPID: map[int]uint64{},
+		SessionID:       p.manager.sessionID,
+		Ports:           ports,
+	}
 	for pid, info := range members {
 		record.StartTicksByPID[pid] = info.startTicks
 	}
@@ -78,7 +87,7 @@ func (p *Process) updateRecord(findMembers func() map[int]procInfo) {
 		p.manager.opts.Log.Error("recording child processes failed", "process", p.Name, "err", err)
 		return
 	}
-	p.recordedMembers = members
+	p.recordedMembers, p.recordedPorts = members, ports
 }
 
 // membersPath has the pid, because a process may still be stopping when the next one of its name starts.
@@ -107,24 +116,11 @@ func (p *Process) removeMemberRecord() {
 	}
 }
 
-// killRecordedMembers kills the processes in a memberRecord that are still running, waits for them to exit, and
-// returns their pids. A process whose pid, start time or boot differs gets no signal.
-func killRecordedMembers(path string) (killed []int) {
-	var record memberRecord
+// readMemberRecord returns the zero value if the record is invalid, or from another boot.
+func readMemberRecord(path string) (record memberRecord) {
 	text, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(text, &record) != nil || record.BootID == "" || record.BootID != bootID() {
-		return nil
+		return memberRecord{}
 	}
-	for pid, startTicks := range record.StartTicksByPID {
-		if pid > 1 && pid != os.Getpid() && isAlive(pid, startTicks) && syscall.Kill(pid, syscall.SIGKILL) == nil {
-			killed = append(killed, pid)
-		}
-	}
-	deadline := time.Now().Add(killTimeout)
-	for _, pid := range killed {
-		for isAlive(pid, record.StartTicksByPID[pid]) && time.Now().Before(deadline) {
-			time.Sleep(minPollInterval)
-		}
-	}
-	return killed
+	return record
 }

@@ -56,9 +56,9 @@ func TestKillLeftoversSignalsOnlyExactMatches(t *testing.T) {
 		record     memberRecord
 		wantKilled bool
 	}{
-		{"a reused pid", memberRecord{recorded.BootID, map[int]uint64{pid: startTicks - 1}}, false},
-		{"another boot", memberRecord{"another", recorded.StartTicksByPID}, false},
-		{"an unknown boot", memberRecord{"", recorded.StartTicksByPID}, false},
+		{"a reused pid", memberRecord{BootID: recorded.BootID, StartTicksByPID: map[int]uint64{pid: startTicks - 1}}, false},
+		{"another boot", memberRecord{BootID: "another", StartTicksByPID: recorded.StartTicksByPID}, false},
+		{"an unknown boot", memberRecord{StartTicksByPID: recorded.StartTicksByPID}, false},
 		{"an exact match", recorded, true},
 	} {
 		dir := t.TempDir()
@@ -66,7 +66,7 @@ func TestKillLeftoversSignalsOnlyExactMatches(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "fn-db-0"+membersSuffix), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		killed, err := KillLeftovers(dir, dir)
+		killed, _, err := KillLeftovers(dir, dir)
 		if err != nil || (len(killed) > 0) != c.wantKilled || isAlive(pid, startTicks) == c.wantKilled {
 			t.Errorf("KillLeftovers() with %s = %q, %v, and the process is alive: %v; want it killed: %v",
 				c.name, killed, err, isAlive(pid, startTicks), c.wantKilled)

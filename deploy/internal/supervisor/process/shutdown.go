@@ -49,10 +49,14 @@ func (p *Process) supervise(spec Spec) {
 	case <-p.exited:
 	}
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
+	t.scope = p.newStopScope(spec)
+	if t.scope != nil && !p.wasStopped {
+		t.awaitDetaching()
+	}
 	p.leftDescendants = !p.wasStopped && t.refresh() && len(t.members) > 0
 	if t.terminate(spec.GracePeriod) {
-		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", t, spec.GracePeriod,
-			unix.SignalName(p.stopSignal))
+		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", describeProcesses(t.members),
+			spec.GracePeriod, unix.SignalName(p.stopSignal))
 		// Owner is the user's function, process or job that p belongs to, if any.
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
@@ -60,6 +64,10 @@ func (p *Process) supervise(spec Spec) {
 		}
 	}
 	t.kill()
+	t.awaitFollowers()
+	if len(t.spared) > 0 {
+		p.manager.ReportToUser(spec.Owner, describeSpared(t.spared))
+	}
 	select {
 	case <-p.exited:
 	case <-p.manager.quit: // the process survived SIGKILL, which Manager.Close reports as an error
@@ -74,6 +82,8 @@ func (p *Process) supervise(spec Spec) {
 type processTree struct {
 	root    *Process
 	members map[int]procInfo // alive at the last refresh, by pid
+	scope   *stopScope       // nil if no process is spared
+	spared  map[int]procInfo // the detached processes at the last refresh, which are not members
 	// signaled holds the start times of the processes that have had the stop signal, by pid.
 	signaled map[int]uint64
 	// groupIsEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
@@ -137,8 +147,7 @@ func (t *processTree) signalOrphans() {
 // children. The wrapper is first, so that a script does not go on to its next command. What it starts afterwards, as
 // in a trap, and what it has moved to another process group, is left to it.
 func (t *processTree) signalThroughWrappers(info procInfo) {
-	// An equal start time shows that the pid has not been reused.
-	if startTicks, ok := t.signaled[info.pid]; ok && startTicks == info.startTicks {
+	if t.wasSignaled(info) {
 		return
 	}
 	t.signaled[info.pid] = info.startTicks
@@ -152,6 +161,11 @@ func (t *processTree) signalThroughWrappers(info procInfo) {
 			t.signalThroughWrappers(child)
 		}
 	}
+}
+
+func (t *processTree) wasSignaled(info procInfo) bool {
+	startTicks, ok := t.signaled[info.pid]
+	return ok && startTicks == info.startTicks // otherwise the pid has been reused
 }
 
 // sendStopSignal signals a process or, if pid is negative, a group. SIGCONT lets a suspended process handle it.
@@ -189,8 +203,11 @@ func (t *processTree) refresh() bool {
 	// The members are the live candidates that match, and their live descendants.
 	t.members = withDescendants(candidates, func(info procInfo) bool {
 		recorded, known := t.members[info.pid]
-		return known && recorded.startTicks == info.startTicks || t.inGroup(info) || t.root.isMarkedAsDescendant(info.pid)
+		return (known && recorded.startTicks == info.startTicks) || t.inGroup(info) || t.root.isMarkedAsDescendant(info.pid)
 	})
+	if t.scope != nil {
+		t.spareDetached(candidates)
+	}
 	return len(t.members) > 0 || !t.groupIsEmpty
 }
 
@@ -198,15 +215,15 @@ func (t *processTree) inGroup(info procInfo) bool {
 	return !t.groupIsEmpty && info.groupID == t.root.PID
 }
 
-// String lists the first few members, for example "node (pid 4711), sh (pid 4712)".
-func (t *processTree) String() string {
+// describeProcesses lists the first few processes, for example "node (pid 4711), sh (pid 4712)".
+func describeProcesses(procs map[int]procInfo) string {
 	const maxListed = 3
 	var listed []string
-	for i, pid := range slices.Sorted(maps.Keys(t.members)) {
+	for i, pid := range slices.Sorted(maps.Keys(procs)) {
 		if i == maxListed {
-			return fmt.Sprintf("%s and %d more", strings.Join(listed, ", "), len(t.members)-maxListed)
+			return fmt.Sprintf("%s and %d more", strings.Join(listed, ", "), len(procs)-maxListed)
 		}
-		listed = append(listed, fmt.Sprintf("%s (pid %d)", printable.Escape(t.members[pid].name), pid))
+		listed = append(listed, fmt.Sprintf("%s (pid %d)", printable.Escape(procs[pid].name), pid))
 	}
 	return strings.Join(listed, ", ")
 }

@@ -2,7 +2,6 @@ package process
 
 import (
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -11,11 +10,13 @@ import (
 // procInfo is an entry of the kernel's process table.
 type procInfo struct {
 	pid, parentPID, groupID int
+	sessionID               int
 	name                    string // name of the executable, possibly truncated
 	// startTicks is the start time: clock ticks since boot on Linux, and microseconds since the Unix epoch on
 	// macOS. It serves only to distinguish processes that had the same pid.
 	startTicks uint64
 	isZombie   bool // exited, but not yet reaped
+	isBusy     bool // running, or waiting for a CPU or the disk
 
 	// The CPU time of the process, and that of the children it has reaped. Both are set only on Linux.
 	cpuTime, childCPUTime time.Duration
@@ -35,20 +36,6 @@ func envValue(pid int, name string) string {
 		}
 	}
 	return ""
-}
-
-// markedPIDs returns the running processes, except this one, that carry the mark of a supervisor whose state
-// directory is stateDir.
-//
-// A mark is a pair of environment variables that a supervisor gives each child, and that descendants inherit:
-// envStateDir holds the state directory, and envProcessMark identifies the child as "NAME#SERIAL".
-func markedPIDs(stateDir string) (pids []int) {
-	for _, info := range listProcesses() {
-		if !info.isZombie && info.pid != os.Getpid() && envValue(info.pid, envStateDir) == stateDir {
-			pids = append(pids, info.pid)
-		}
-	}
-	return pids
 }
 
 // TreePIDs returns the pids of p and all of its descendants. Descendants are found through their parents, and

@@ -18,8 +18,11 @@ func adoptOrphans() error { return nil }
 // killed supervisor keep running until the next supervisor starts and kills them.
 func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// statusZombie is SZOMB of sys/proc.h.
-const statusZombie = 5
+// SRUN and SZOMB of sys/proc.h.
+const (
+	statusRunnable = 2
+	statusZombie   = 5
+)
 
 func readProcess(pid int) (procInfo, error) {
 	k, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
@@ -33,10 +36,13 @@ func readProcess(pid int) (procInfo, error) {
 // processes with the same pid, is in clock ticks on Linux but holds microseconds since the Unix epoch here.
 func procInfoOf(k *unix.KinfoProc) procInfo {
 	startTime := k.Proc.P_starttime
+	sessionID, _ := unix.Getsid(int(k.Proc.P_pid)) // it fails if the process has exited
 	return procInfo{
 		pid:        int(k.Proc.P_pid),
 		parentPID:  int(k.Eproc.Ppid),
 		groupID:    int(k.Eproc.Pgid),
+		sessionID:  sessionID,
+		isBusy:     k.Proc.P_stat == statusRunnable,
 		name:       unix.ByteSliceToString(k.Proc.P_comm[:]),
 		startTicks: uint64(startTime.Sec)*1_000_000 + uint64(startTime.Usec),
 		isZombie:   k.Proc.P_stat == statusZombie,
@@ -79,6 +85,12 @@ func readArgvAndEnviron(pid int) (argv, environ []string) {
 	words := strings.Split(string(rest), "\x00")
 	n := min(int(argCount), len(words))
 	return words[:n], words[n:]
+}
+
+// readStandardPipes finds no pipe, because sysctl does not list the files of a process.
+func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
+	_, err := unix.Getsid(pid)
+	return standardPipes{}, err == nil
 }
 
 // listDescendants returns false to say that macOS cannot list the descendants of one process. The caller then

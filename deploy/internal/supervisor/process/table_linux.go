@@ -63,6 +63,8 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 		pid:        stat.PID,
 		parentPID:  stat.PPID,
 		groupID:    stat.PGRP,
+		sessionID:  stat.Session,
+		isBusy:     stat.State == "R" || stat.State == "D",
 		name:       stat.Comm,
 		startTicks: stat.Starttime,
 		// State X is dead and Z is zombie. A process whose main thread has exited is shown as Z while its
@@ -114,6 +116,25 @@ func readArgv(pid int) []string {
 	}
 	argv, _ := proc.CmdLine() // nil after an error
 	return argv
+}
+
+// readStandardPipes returns false for a process that is exiting, because the kernel has closed its files.
+func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
+	read := func(fd int) string {
+		target, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, fd)) // ssh-agent, for one, does not allow it
+		if strings.HasPrefix(target, "pipe:") || strings.HasPrefix(target, "socket:") {
+			return target
+		}
+		return ""
+	}
+	pipes := standardPipes{stdin: read(0), stdout: read(1), stderr: read(2)}
+	proc, err := openProc(pid)
+	if err != nil {
+		return pipes, false
+	}
+	const flagExiting = 0x4 // PF_EXITING
+	stat, err := proc.Stat()
+	return pipes, err == nil && stat.Flags&flagExiting == 0
 }
 
 // listDescendants returns the pids of p and its descendants. Orphaned descendants have become children of

@@ -249,6 +249,9 @@ func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err e
 	m.undoNonHTTPDetection()
 	m.host = host
 	m.port = port
+	if m.listeners != nil && m.listeners.process != nil {
+		m.listeners.process.SetDetectedPort(port)
+	}
 	m.portReason = ""
 	m.addressPublished = false
 	if m.listeners != nil && m.portSelector.annotationPort == 0 && port != m.portSelector.envPort {

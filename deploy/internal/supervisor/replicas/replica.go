@@ -304,16 +304,30 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 		},
 	)
 	return process.Spec{
-		Name:            r.name,
-		Argv:            argv,
-		Dir:             manifest.Expand(fn.Dir, port, r.index),
-		Env:             env,
-		Owner:           notice.FunctionOwner(fn.Name),
-		GracePeriod:     fn.Shutdown.Timeout,
-		OpenStdin:       true,
-		StopSignal:      unix.SignalNum(fn.Shutdown.Signal),
-		OutputTailBytes: process.ExplainedOutputBytes,
+		Name:                 r.name,
+		Argv:                 argv,
+		Dir:                  manifest.Expand(fn.Dir, port, r.index),
+		Env:                  env,
+		Owner:                notice.FunctionOwner(fn.Name),
+		GracePeriod:          fn.Shutdown.Timeout,
+		OpenStdin:            true,
+		StopSignal:           unix.SignalNum(fn.Shutdown.Signal),
+		OutputTailBytes:      process.ExplainedOutputBytes,
+		Ports:                append(namedPorts(&fn), port),
+		RestartsAfterSuccess: true,
 	}
+}
+
+// namedPorts returns the ports of a replica that the function's configuration names, with 0 for each that is not set.
+func namedPorts(fn *manifest.Function) []int {
+	named := []int{fn.Spec.Port, fn.Health.Port}
+	if fn.Spec.IdleCheck != nil {
+		named = append(named, fn.Spec.IdleCheck.Port)
+	}
+	for _, p := range fn.Spec.Listen {
+		named = append(named, p.ReplicaPort)
+	}
+	return named
 }
 
 // expandPlaceholders returns a copy of the variables in which the manifest's placeholders, such as {port},
