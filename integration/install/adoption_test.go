@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // storeCall stores a call that stays pending, and returns its ID.
@@ -53,7 +54,7 @@ func TestRenamedDirectoryAdoptsItsNamesOnlyWhenAsked(t *testing.T) {
 
 	output := c.start()
 	firstLine, _, _ := strings.Cut(output, "\n")
-	wantSubstrings(t, firstLine, formerDir, "`slimfaas up --name billing`")
+	wantSubstrings(t, firstLine, formerDir, "`slimfaas up --name billing`", "`slimfaas resume billing.slimfaas`")
 	wantSubstrings(t, output, "api runs as api-2", "billing runs as billing-2", "job reset-db runs as reset-db-2")
 	wantCLI(t, c.Up, "calls api", 0, "No pending async calls")
 
@@ -125,4 +126,24 @@ func TestRenamedDirectoryWithoutManifestGetsItsCall(t *testing.T) {
 	c.runCLI("down")
 	wantCLI(t, c.Up, advice[1]+" -d", 0, "adopted from", "http://blog.localhost")
 	wantCLI(t, c.Up, "calls blog", 0, id)
+}
+
+func TestAdoptionEndsSubscriptionsOfTheNumberedName(t *testing.T) {
+	harness.LimitedParallel(t)
+	c := newCheckout(t, Machine{Command: localCommands(t)}, writeApp(t, "shop", map[string]string{
+		"slimfaas.local.yaml": `functions: {mailer: {command: [slimfaas, files, .], annotations: {SlimFaas/SubscribeStream: "${STREAM}"}}}`,
+		"my env":              "STREAM=orders",
+	}))
+	up := []string{"up", "-d", "--env-file", "my env"}
+	c.runCLI(up...)
+	c.storeCall("mailer")
+	c.runCLI("down")
+	c.renameTo("webshop")
+	wantSubstrings(t, c.runCLI(up...), "`slimfaas up --name mailer --env-file 'my env'`")
+	testkit.Eventually(t, testkit.Deadline, "mailer-2 subscribes", func() bool {
+		return strings.Contains(c.runCLI("streams"), "mailer-2")
+	})
+	c.runCLI("down")
+	c.runCLI(append(up, "--name", "mailer")...)
+	wantNoSubstring(t, c.runCLI("streams"), "mailer-2")
 }

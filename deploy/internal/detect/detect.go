@@ -4,16 +4,20 @@
 package detect
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
 // Application is the result of Detect.
 type Application struct {
-	Manifest  []byte     // a slimfaas.local.yaml, with paths relative to the project
-	Functions []Function // a summary for the user
+	Manifest  []byte             // a slimfaas.local.yaml, with paths relative to the project
+	Functions []Function         // a summary for the user
+	Warnings  []manifest.Problem // about the lines of a Procfile that do not run
 }
 
 // Function describes a detected function to the user. For example, Name is "my-app", Command is "npm start",
@@ -36,6 +40,7 @@ type appPlan struct {
 	processes      []procfileEntry // long-running processes besides the web server
 	releaseCommand string          // the Procfile's `release` entry, which becomes a one-off job
 	envFile        string          // the env file of processes and releaseCommand
+	warnings       []manifest.Problem
 }
 
 // detectors are tried in order, and the first one that finds a command wins. A detector returns nil and no
@@ -79,6 +84,9 @@ func WithName(name, dir string, argv, environ []string) (Application, error) {
 		if err != nil {
 			return Application{}, err
 		}
+	}
+	if plan.webCommand == nil && len(plan.warnings) > 0 { // one of these lines may be meant as `web`
+		return Application{}, errors.Join(manifest.InvalidError(plan.warnings), pr.notFoundError())
 	}
 	if plan.webCommand == nil {
 		return Application{}, pr.notFoundError()

@@ -69,7 +69,7 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 	if err := errors.Join(encoder.Encode(root), encoder.Close()); err != nil {
 		return Application{}, fmt.Errorf("writing the manifest: %w", err)
 	}
-	return Application{Manifest: out.Bytes(), Functions: []Function{summary}}, nil
+	return Application{Manifest: out.Bytes(), Functions: []Function{summary}, Warnings: plan.warnings}, nil
 }
 
 // functionNode returns the entry under `functions` of a manifest that runs the command.

@@ -18,6 +18,8 @@ type Parts struct {
 	Functions []Function `json:"Functions"`
 	Jobs      []Job      `json:"Jobs"`
 	Processes []Process  `json:"Processes"`
+	// UpArgs are the arguments, except --name, with which `slimfaas up` has read the parts. Advice repeats them.
+	UpArgs []string `json:"UpArgs,omitempty"`
 }
 
 // Parts returns the functions, jobs and processes of the manifest.

@@ -83,10 +83,23 @@ func ProjectDirOf(entries []NameEntry, name string) string {
 
 // DownCommand returns, in backquotes, the command that stops a project from any directory.
 func DownCommand(projectDir string) string {
-	if !plainPathPattern.MatchString(projectDir) {
-		projectDir = "'" + strings.ReplaceAll(projectDir, "'", `'\''`) + "'"
+	return "`slimfaas down " + quoteWord(projectDir) + "`"
+}
+
+// UpCommand returns the command, in backquotes, that starts a project with --name and the other arguments.
+func UpCommand(name string, args []string) string {
+	words := []string{"slimfaas up --name", name}
+	for _, arg := range args {
+		words = append(words, quoteWord(arg))
 	}
-	return "`slimfaas down " + projectDir + "`"
+	return "`" + strings.Join(words, " ") + "`"
+}
+
+func quoteWord(word string) string {
+	if plainPathPattern.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // plainPathPattern matches a path that a shell takes literally.

@@ -40,6 +40,7 @@ func (s *stack) adoptNames(ctx context.Context, request wire.LocalJoin, declared
 		}
 		if s.clients.transferName(former, substitute, wanted) {
 			adopted = append(adopted, describeName(former))
+			s.endSubscriptions(ctx, substitute, request.Environ)
 		}
 	}
 	if len(adopted) > 0 {
@@ -52,8 +53,10 @@ func (s *stack) adoptNames(ctx context.Context, request wire.LocalJoin, declared
 // adviseAdoption returns a note for each directory that is gone and that a project may have been moved from. Such a
 // directory has names left only while it runs, or while something is stored under them. With hasNewName, the project's
 // name is guessed and new, so it may have changed with that of the directory.
-func (c *clientSet) adviseAdoption(declared []nameEntry, hasNewName bool) (notes []string) {
-	entries := c.registeredNames()
+func (s *stack) adviseAdoption(
+	ctx context.Context, p *project, declared []nameEntry, hasNewName bool,
+) (notes []string) {
+	entries := s.clients.registeredNames()
 	advisedDirs := map[string]bool{}
 	for _, kind := range []string{functionKind, jobKind} {
 		for _, former := range entries {
@@ -66,12 +69,14 @@ func (c *clientSet) adviseAdoption(declared []nameEntry, hasNewName bool) (notes
 				continue
 			}
 			advisedDirs[former.ProjectDir] = true
-			stopCommands := "`slimfaas down`"
-			if c.isRunning(former.ProjectDir) {
-				stopCommands += " and " + statedir.DownCommand(former.ProjectDir)
+			steps := "Run `slimfaas down` first"
+			if s.clients.isRunning(former.ProjectDir) {
+				steps = "Run `slimfaas down` and " + statedir.DownCommand(former.ProjectDir) + " first"
+			} else if stored := s.describeStoredState(ctx, former, p.request.Environ); stored != "" {
+				steps += ". This note appears while " + stored
 			}
-			notes = append(notes, fmt.Sprintf("if this directory was %s, which is gone, `slimfaas up --name %s` adopts "+
-				"its names and stored calls. Run %s first", former.ProjectDir, former.Name, stopCommands))
+			notes = append(notes, fmt.Sprintf("if this directory was %s, which is gone, %s adopts "+
+				"its names and stored calls. %s", former.ProjectDir, statedir.UpCommand(former.Name, p.upArgs), steps))
 		}
 	}
 	return notes

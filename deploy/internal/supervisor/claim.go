@@ -55,6 +55,11 @@ func (s *stack) reclaimName(ctx context.Context, wanted nameEntry, environ []str
 			return reason
 		}
 	}
+	for _, entry := range conflicts {
+		if entry.Name != wanted.DeclaredName { // the project's substitute name
+			s.endSubscriptions(ctx, entry, environ)
+		}
+	}
 	s.clients.deleteUnusedNames(conflicts)
 	return ""
 }
@@ -189,14 +194,14 @@ func renameKey(kind, name string) string {
 // explainRenames returns, by renameKey, a message for each declared name that was not granted: why, and what to do.
 // assignedNames is the result of acquireNames, and conflictReasons that of reclaimNames.
 func (c *clientSet) explainRenames(
-	assignedNames map[string]map[string]string, conflictReasons map[string]string,
+	assignedNames map[string]map[string]string, conflictReasons map[string]string, upArgs []string,
 ) map[string]string {
 	entries := c.registeredNames()
 	reasons := map[string]string{}
 	for kind, names := range assignedNames {
 		for declared, assigned := range names {
 			key := renameKey(kind, declared)
-			remedy := "run `slimfaas up --name " + declared + "`"
+			remedy := "run " + statedir.UpCommand(declared, upArgs)
 			if kind != functionKind {
 				remedy = "declare it in a manifest, which `slimfaas init` writes, and start the project again"
 			}

@@ -176,7 +176,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		return localapi.ErrStopping
 	}
 	session := &clientSession{}
-	joined := &project{request: request, session: session, appliedParts: request.Parts}
+	joined := &project{request: request, session: session, appliedParts: request.Parts, upArgs: projectParts.UpArgs}
 	joined.appliedAt.Store(new(time.Now()))
 	// The check comes before any name changes hands. If the project is running already, acquireNames says so.
 	err = s.awaitDeclaredPorts(ctx, joined, projectParts.Functions, nil)
@@ -196,7 +196,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	defer s.clients.releaseNames(session, func(nameEntry) bool { return true })
 	s.opts.Log.Info("client attached", "folder", request.Folder)
 	hasNewGuessedName := !request.ExactNames && len(session.newNames) > 0
-	adoptionNotes = append(adoptionNotes, s.clients.adviseAdoption(declared, hasNewGuessedName)...)
+	adoptionNotes = append(adoptionNotes, s.adviseAdoption(ctx, joined, declared, hasNewGuessedName)...)
 	removedLogs := s.removeInheritedLogs(session)
 	joined.functions = projectParts.Functions
 	joined.names = assignedNames[functionKind]
@@ -223,7 +223,7 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 			Names:       assignedNames[functionKind],
 			Processes:   assignedNames[processKind],
 			Jobs:        assignedNames[jobKind],
-			Renamed:     s.clients.explainRenames(assignedNames, conflictReasons),
+			Renamed:     s.clients.explainRenames(assignedNames, conflictReasons, joined.upArgs),
 			URL:         s.url,
 			Dashboard:   s.internalURL(),
 			Session:     sessionID,

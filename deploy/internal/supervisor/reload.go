@@ -23,6 +23,7 @@ import (
 // project is the part of a join that a reload reads and replaces.
 type project struct {
 	request   wire.LocalJoin
+	upArgs    []string // see manifest.Parts
 	session   *clientSession
 	processes []*restarter
 	portURL   atomic.Value              // a string, once the project has a port
@@ -199,7 +200,7 @@ func (s *stack) assignNamesAndPorts(
 	parts.SetProjectURL(result.ProjectURL)
 	result.Names = assignedNames[functionKind]
 	result.Jobs = assignedNames[jobKind]
-	result.Renamed = s.clients.explainRenames(assignedNames, conflictReasons)
+	result.Renamed = s.clients.explainRenames(assignedNames, conflictReasons, p.upArgs)
 	err = s.reserveEdgePorts(ctx, p, functions)
 	for i, f := range functions {
 		functions[i] = f.WithHost()

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/streams"
 )
@@ -82,6 +84,27 @@ func (s *stack) awaitEndOfSubscription(ctx context.Context, p *project, subscrip
 		if !notify.Sleep(ctx, 4*pollInterval) {
 			return false
 		}
+	}
+}
+
+// endSubscriptions ends the stream subscriptions of a name that a function gives up. The queue would otherwise keep
+// each new message for that name, as for any function that is missing for a while.
+func (s *stack) endSubscriptions(ctx context.Context, entry nameEntry, environ []string) {
+	if entry.Kind != functionKind {
+		return
+	}
+	err := s.withOperatorClient(ctx, environ, func(edge *cli.Edge) error {
+		subscriptions, err := s.listSubscriptions(ctx, environ)
+		for _, subscription := range subscriptions {
+			if subscription.Function == entry.Name {
+				path := "/data/streams/" + url.PathEscape(subscription.Stream) + "/functions/" + entry.Name
+				err = errors.Join(err, edge.DoJSON(ctx, http.MethodDelete, path, nil, nil))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		s.opts.Log.Warn("stream subscriptions of a freed name not ended", "fn", entry.Name, "err", err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
@@ -116,4 +117,24 @@ func declares(m *manifest.Manifest, kind, name string) bool {
 		return slices.ContainsFunc(m.Jobs, func(j manifest.Job) bool { return j.Name == name })
 	}
 	return slices.ContainsFunc(m.Processes, func(p manifest.Process) bool { return p.Name == name })
+}
+
+// repeatedArgs returns the arguments that a suggested `slimfaas up --name` needs to run the same application.
+func (o *options) repeatedArgs(command []string) (args []string) {
+	if o.isolated {
+		args = append(args, isolatedArg)
+	}
+	for _, file := range o.manifestFiles {
+		args = append(args, "-f", file)
+	}
+	for _, file := range o.envFiles {
+		args = append(args, "--env-file", file)
+	}
+	if o.port != 0 {
+		args = append(args, "--port", strconv.Itoa(int(o.port)))
+	}
+	if len(command) > 0 {
+		args = slices.Concat(args, []string{"--"}, command)
+	}
+	return args
 }

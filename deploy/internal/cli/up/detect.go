@@ -29,6 +29,7 @@ func detectApplication(name, dir string, argv, environ []string) (*application, 
 			return nil, err
 		}
 	}
+	m.Warnings = append(m.Warnings, detected.Warnings...)
 	a := &application{manifest: m, generatedManifest: detected.Manifest, commandOrigins: map[string]commandOrigin{}}
 	for _, f := range detected.Functions {
 		a.commandOrigins[f.Name] = commandOrigin{f.Command, f.DetectedFrom}

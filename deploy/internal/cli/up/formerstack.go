@@ -74,7 +74,7 @@ func (f formerStack) moveTo(ctx context.Context, stateDir string) error {
 
 // adviseFormerStack says how to adopt a formerStack, at a project's first start and when --name could not do it.
 // Two stacks cannot be merged, so the user has to set aside what the project has stored since.
-func (o *options) adviseFormerStack(app *application, location stackLocation) string {
+func (o *options) adviseFormerStack(app *application, location stackLocation, command []string) string {
 	hasStarted := exists(location.stateDir)
 	if hasStarted && o.functionName == "" {
 		return ""
@@ -83,11 +83,7 @@ func (o *options) adviseFormerStack(app *application, location stackLocation) st
 	if !found {
 		return ""
 	}
-	command := "slimfaas up --name " + former.name
-	if o.isolated {
-		command += " " + isolatedArg
-	}
-	return fmt.Sprintf("if this directory was %s, which is gone, `%s` adopts its stored calls and data. "+
+	return fmt.Sprintf("if this directory was %s, which is gone, %s adopts its stored calls and data. "+
 		"First run `slimfaas down`, and move away %s, which holds what this directory has stored since",
-		former.projectDir, command, location.stateDir)
+		former.projectDir, statedir.UpCommand(former.name, o.repeatedArgs(command)), location.stateDir)
 }

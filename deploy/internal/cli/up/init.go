@@ -31,6 +31,7 @@ func NewInit(environ []string) *cobra.Command {
 				err = saveManifest(dir, app)
 			}
 			if err == nil {
+				printWarnings(c, app.manifest)
 				fmt.Fprintf(c.OutOrStdout(), "wrote %s; run `slimfaas up` to start it\n", local.DefaultFile)
 			}
 			return err

@@ -43,7 +43,8 @@ type session struct {
 	app        *application
 	location   stackLocation
 	projectDir string
-	formerDir  string // the directory whose names --name adopts, if any
+	formerDir  string   // the directory whose names --name adopts, if any
+	upArgs     []string // see manifest.Parts
 	environ    []string
 	watchFiles bool
 	port       int // the value of --port
@@ -110,7 +111,9 @@ func (s *session) run(ctx context.Context) error {
 // join adds the project to the stack, and returns when the connection to the supervisor ends.
 func (s *session) join(ctx context.Context) error {
 	// A manifest's parts are its functions, jobs and processes.
-	encodedParts, err := json.Marshal(s.app.manifest.Parts())
+	parts := s.app.manifest.Parts()
+	parts.UpArgs = s.upArgs
+	encodedParts, err := json.Marshal(parts)
 	if err != nil {
 		return fmt.Errorf("encoding the application: %w", err)
 	}

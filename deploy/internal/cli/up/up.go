@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -106,6 +107,9 @@ func (o *options) run(c *cobra.Command, args []string) error {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
+		if o.detach { // the background process reads that file, and no longer the Procfile
+			printWarnings(c, app.manifest)
+		}
 		o.saveManifest = false // a reload reads that file
 	}
 	// The registry is a directory that records this user's running sessions, so that `slimfaas down` finds
@@ -122,16 +126,13 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		err := o.startDetached(c, args, sessions, projectDir)
 		return statedir.ExplainFullDisk(filepath.Dir(sessions.logPath(projectDir)), err)
 	}
-	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
-	for _, p := range append(app.manifest.Warnings, app.manifest.Broken...) {
-		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
-	}
+	printWarnings(c, app.manifest)
 	// Choose between the shared stack and one dedicated to this project.
 	location, err := o.locateStack(app.manifest)
 	if err != nil {
 		return err
 	}
-	if advice := o.adviseFormerStack(app, location); advice != "" {
+	if advice := o.adviseFormerStack(app, location, args); advice != "" {
 		fmt.Fprintln(c.OutOrStdout(), advice)
 	}
 	s := &session{
@@ -139,6 +140,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		location:        location,
 		projectDir:      statedir.CanonicalPath(app.manifest.Dir),
 		formerDir:       adoption.formerDir,
+		upArgs:          o.repeatedArgs(args),
 		environ:         o.environ,
 		watchFiles:      o.watch,
 		port:            int(o.port),
@@ -148,6 +150,13 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		onReady:         func() {},
 	}
 	return statedir.ExplainFullDisk(location.stateDir, o.registerAndRun(c, s, sessions, dir))
+}
+
+func printWarnings(c *cobra.Command, m *manifest.Manifest) {
+	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
+	for _, p := range append(m.Warnings, m.Broken...) {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
+	}
 }
 
 // registerAndRun runs a session so that `down` and `up --reload` find it. dir is the working directory.
