@@ -54,7 +54,7 @@ func TestRenamedDirectoryAdoptsItsNamesOnlyWhenAsked(t *testing.T) {
 
 	output := c.start()
 	firstLine, _, _ := strings.Cut(output, "\n")
-	wantSubstrings(t, firstLine, formerDir, "`slimfaas up --name billing`", "`slimfaas resume billing.slimfaas`")
+	wantSubstrings(t, firstLine, formerDir, "`slimfaas up --name billing`")
 	wantSubstrings(t, output, "api runs as api-2", "billing runs as billing-2", "job reset-db runs as reset-db-2")
 	wantCLI(t, c.Up, "calls api", 0, "No pending async calls")
 
@@ -123,6 +123,7 @@ func TestRenamedDirectoryWithoutManifestGetsItsCall(t *testing.T) {
 	if advice == nil {
 		t.Fatalf("up does not begin with the command that adopts the name blog:\n%s", output)
 	}
+	wantSubstrings(t, output, "This note appears while", "`slimfaas calls blog.slimfaas --cancel`")
 	c.runCLI("down")
 	wantCLI(t, c.Up, advice[1]+" -d", 0, "adopted from", "http://blog.localhost")
 	wantCLI(t, c.Up, "calls blog", 0, id)

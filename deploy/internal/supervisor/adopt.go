@@ -72,8 +72,10 @@ func (s *stack) adviseAdoption(
 			steps := "Run `slimfaas down` first"
 			if s.clients.isRunning(former.ProjectDir) {
 				steps = "Run `slimfaas down` and " + statedir.DownCommand(former.ProjectDir) + " first"
-			} else if stored := s.describeStoredState(ctx, former, p.request.Environ); stored != "" {
-				steps += ". This note appears while " + stored
+			} else if !p.request.ExactNames { // otherwise explainRenames says how to free the name
+				if stored := s.describeStoredState(ctx, former, p.request.Environ); stored != "" {
+					steps += ". This note appears while " + stored
+				}
 			}
 			notes = append(notes, fmt.Sprintf("if this directory was %s, which is gone, %s adopts "+
 				"its names and stored calls. %s", former.ProjectDir, statedir.UpCommand(former.Name, p.upArgs), steps))
