@@ -3,6 +3,7 @@ package manifest
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,8 +16,12 @@ import (
 
 var (
 	shellNames = []string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}
-	// launcherNames are the commands that run their first operand.
-	launcherNames = []string{".", "builtin", "command", "env", "exec", "nice", "nohup", "source", "sudo", "time", "xargs"}
+	// launcherNames are the commands that run another one.
+	launcherNames = []string{
+		".", "builtin", "command", "env", "exec", "flock", "nice", "nohup", "source", "sudo", "time", "timeout", "xargs",
+	}
+	// amountPattern matches a launcher's operand, as in `timeout 5m` and `nice -n 10`.
+	amountPattern = regexp.MustCompile(`^\d[\d.]*[smhd]?$`)
 )
 
 // CheckArgs returns an error if the job's command would ignore one of a run's arguments, or execute it.
@@ -25,7 +30,8 @@ func (j Job) CheckArgs(args []string) error {
 		return nil
 	}
 	return fmt.Errorf(`the job's command would ignore or execute argument %d: leave it out, `+
-		`or write the command as a string with "$@" where the arguments belong`, *j.MaxArgs+1)
+		`or write the command as a string with "$@" where the arguments belong, `+
+		`in parentheses and without eval or sh -c: (./program "$@")`, *j.MaxArgs+1)
 }
 
 // readJobCommand returns Job.Command and Job.MaxArgs. env holds the job's own variables.
@@ -51,19 +57,74 @@ func (b *manifestBuilder) readJobCommand(n *node, keyPath string, env map[string
 // script as it is, with the number of arguments that it reads.
 func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 	file := parseScript(text)
+	if misusesAllArgs(file, env) {
+		return text, new(0)
+	}
 	call := lastCall(file)
-	if call == nil || !isOpenEnded(text, file, call) || slices.ContainsFunc(call.Args, isAllArgs) ||
-		!takesArgs(approximateArgv(file, call, env)) {
+	if call == nil || !isOpenEnded(text, file, call) || slices.ContainsFunc(call.Args, isAllArgs) {
 		return text, countReadArgs(file)
 	}
 	// This is before any redirection, because dash begins a new command at bash's `&>`.
 	end := min(int(call.End().Offset()), len(text))
 	script = text[:end] + ` "$@"` + text[end:]
+	if !takesArgs(approximateArgv(file, call, env)) {
+		program := findComputedProgram(file, call, env)
+		if program == nil {
+			return text, countReadArgs(file)
+		}
+		// If the word turns out empty, this keeps it as a program that is not found, so no argument takes its place.
+		programEnd := min(int(program.End().Offset()), end)
+		script = script[:programEnd] + `${1+""}` + script[programEnd:]
+	}
 	// A final backslash would join "$@" to the last word.
 	if extended := lastCall(parseScript(script)); extended == nil || !slices.ContainsFunc(extended.Args, isAllArgs) {
 		return text, countReadArgs(file)
 	}
 	return script, nil
+}
+
+// misusesAllArgs reports whether a script has "$@" after eval, which executes it, or after `sh -c SCRIPT`, which drops
+// the first argument.
+func misusesAllArgs(file *syntax.File, env Variables) (found bool) {
+	syntax.Walk(file, func(n syntax.Node) bool {
+		if call, ok := n.(*syntax.CallExpr); ok {
+			if i := slices.IndexFunc(call.Args, isAllArgs); i > 0 {
+				argv := approximateArgv(file, &syntax.CallExpr{Args: call.Args[:i]}, env)
+				evaluates := slices.Contains(argv, "eval") || slices.ContainsFunc(argv, isShell)
+				found = found || (evaluates && !takesArgs(argv))
+			}
+		}
+		_, hasOwnArgs := n.(*syntax.FuncDecl)
+		return !hasOwnArgs
+	})
+	return found
+}
+
+// findComputedProgram returns the word that names call's program if only running the script tells its value, as in
+// `$(which tool) -v` and `. ./env.sh; exec $TOOL`. Otherwise it returns nil.
+func findComputedProgram(file *syntax.File, call *syntax.CallExpr, env Variables) *syntax.Word {
+	words := call.Args
+	if len(words) > 0 && words[0].Lit() == "exec" {
+		words = words[1:]
+	}
+	if len(words) == 0 || len(approximateArgv(file, &syntax.CallExpr{Args: words[:1]}, env)) > 0 {
+		return nil
+	}
+	// The word may be only a prefix, as in `$SUDO sh -c`.
+	if rest := approximateArgv(file, &syntax.CallExpr{Args: words}, env); len(rest) > 0 && !belongsToLauncher(rest[0]) {
+		return nil
+	}
+	for n := range syntax.Preorder(file) {
+		switch n := n.(type) {
+		case *syntax.CmdSubst:
+			return words[0]
+		case *syntax.CallExpr:
+			if len(n.Args) > 0 && slices.Contains([]string{".", "source"}, n.Args[0].Lit()) {
+				return words[0]
+			}
+		}
+	}
+	return nil
 }
 
 // parseScript parses text for sh, which is bash on some systems. A script that cannot be parsed counts as empty, so it
@@ -213,15 +274,24 @@ func takesArgs(argv []string) bool {
 		switch name := word[strings.LastIndex(word, "/")+1:]; {
 		case word == "eval", word == "trap":
 			return false
-		case slices.Contains(shellNames, name):
+		case isShell(word):
 			return shellTakesArgs(argv[i+1:])
 		case slices.Contains(launcherNames, name):
-		case strings.HasPrefix(word, "-"), assignmentPattern.MatchString(word): // it belongs to a launcher
+		case belongsToLauncher(word):
+		case i > 0 && argv[i-1] == "flock", i > 1 && argv[i-2] == "sudo" && argv[i-1] == "-u": // a file or a user
 		default:
 			return true
 		}
 	}
 	return false
+}
+
+func isShell(word string) bool {
+	return slices.Contains(shellNames, word[strings.LastIndex(word, "/")+1:])
+}
+
+func belongsToLauncher(word string) bool {
+	return strings.HasPrefix(word, "-") || assignmentPattern.MatchString(word) || amountPattern.MatchString(word)
 }
 
 // shellTakesArgs is takesArgs for the words after the name of a shell.

@@ -75,11 +75,16 @@ func TestJobArgumentsReachTheirCommand(t *testing.T) {
 			`show "$@"`, "cd .\nshow \"$@\"\necho done\n", `(show "$1" "$2")`, `for a; do show "$a"; done`,
 			`while [ $# -gt 0 ]; do show "$1"; shift; done`, `f() { show "$@"; }; f`, "cat <<E\nx\nE\nshow",
 			`sh -c 'show "$@"' sh`, []string{"./show"}, []string{"sh", "-c", `show "$0" "$1"`},
+			"$(command -v show)", "tool=`command -v show`; exec $tool", "echo tool=show >vars; . ./vars && $tool\n",
+			"nice -n 1 show", `(show "$@" && show)`, `sh show "$@"`,
 		},
+		"[-v][a b][c]": {"$(command -v show) -v"},
 		refused: {
+			"timeout 5m sh -c show", "nice -n 10 sh -c show", "sudo -u app sh -c show", "flock lock sh -c show",
+			"timeout 60 $UNSET", `eval show "$@"`, `(sh -c show "$@")`, "env $(echo A=1)", "$(echo env) sh -c show",
 			"show\necho done\n", "cd .\nshow # new", "(show)", "for a in 1; do show; done", "show &", "show; A=1", "show; >log",
 			"# nothing", `(show "$1")`, `(show '$@')`, "f() { show \"$@\"; }\nf\n", "sh <<E\nshow\nE", "sh <<E | cat\nshow\nE",
-			"eval show", `'eval' show`, "command eval show", "exec >log", "env -i A=1", "$UNSET", "$(true)", "TOOL=; $TOOL",
+			"eval show", `'eval' show`, "command eval show", "exec >log", "env -i A=1", "$UNSET", "TOOL=; $TOOL",
 			"cat show | sh", "bash -euo pipefail -c", "sh -c show", `show \`, "show 'open", "show &&",
 			[]string{"sh", "-c"}, []string{"sh", "-c", "show"}, []string{"/bin/bash", "-lc", `show "$@"`},
 		},
@@ -87,6 +92,17 @@ func TestJobArgumentsReachTheirCommand(t *testing.T) {
 		for _, command := range commands {
 			if got := runJob(t, dir, "sh", readJobWithCommand(t, toJSON(command)), []string{"a b", "c"}); got != want {
 				t.Errorf("arguments of %q = %q, want %q", command, got, want)
+			}
+		}
+	}
+}
+
+func TestArgumentDoesNotReplaceAnEmptyProgram(t *testing.T) {
+	for _, shell := range []string{"sh", "bash"} {
+		for _, command := range []string{"$(true)", "exec $(true)", "tool=$(echo ' '); $tool", ". /dev/null; $UNSET"} {
+			args := slices.Concat(readJobWithCommand(t, toJSON(command)).Command[1:], []string{"true"})
+			if err := exec.CommandContext(t.Context(), shell, args...).Run(); err == nil {
+				t.Errorf("%s %q succeeded, want it to find no program", shell, args)
 			}
 		}
 	}
