@@ -25,7 +25,7 @@ const (
 
 // stopScope says which processes a stop never spares.
 type stopScope struct {
-	sessions map[int]bool // that of the supervisor, and those that claimListeners has added
+	sessions map[int]bool // that of the supervisor, and those that have been claimed
 	ports    []int
 }
 
@@ -47,6 +47,17 @@ func (s *stopScope) claimListeners(procs map[int]procInfo) {
 		for depth := 0; depth < len(procs) && procs[pid].pid != 0; depth++ {
 			s.sessions[procs[pid].sessionID] = true
 			pid = procs[pid].parentPID
+		}
+	}
+}
+
+// claimTerminals adds the sessions that a process in the scope runs in a terminal, as script and unbuffer do. Their
+// output still leads back to the application.
+func (s *stopScope) claimTerminals(procs map[int]procInfo) {
+	for pid, info := range procs {
+		parent, hasParent := procs[info.parentPID]
+		if hasParent && s.sessions[parent.sessionID] && !s.sessions[info.sessionID] && writesToTerminal(pid) {
+			s.sessions[info.sessionID] = true
 		}
 	}
 }
@@ -122,6 +133,7 @@ func (t *processTree) spareDetached(candidates []procInfo) {
 	})
 	maps.Copy(procs, t.members)
 	t.scope.claimListeners(procs)
+	t.scope.claimTerminals(procs)
 	for pid, info := range procs {
 		if t.scope.sessions[info.sessionID] {
 			t.members[pid] = info

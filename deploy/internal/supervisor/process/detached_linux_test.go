@@ -100,6 +100,16 @@ func TestStopEndsUnmarkedDaemonOnThePort(t *testing.T) {
 	wantAlive(t, child, false)
 }
 
+func TestStopEndsWorkerInItsWrappersTerminal(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 is not installed")
+	}
+	p, child := startDetaching(t, `trap '' HUP; exec python3 -c 'import pty; pty.spawn(["sh", "idle.sh"])'`, Spec{})
+	p.Stop(nil)
+	wantAlive(t, child, false)
+}
+
 func TestDaemonOutlivesItsCommandUnlessThatIsRestarted(t *testing.T) {
 	t.Parallel()
 	const daemonize = "setsid $IDLE >log 2>&1 & until [ -s pid ]; do sleep 0.01; done; "

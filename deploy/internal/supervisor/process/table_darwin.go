@@ -87,6 +87,9 @@ func readArgvAndEnviron(pid int) (argv, environ []string) {
 	return words[:n], words[n:]
 }
 
+// writesToTerminal cannot tell, for the same reason as readStandardPipes.
+func writesToTerminal(int) bool { return false }
+
 // readStandardPipes finds no pipe, because sysctl does not list the files of a process.
 func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
 	_, err := unix.Getsid(pid)

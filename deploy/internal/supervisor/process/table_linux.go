@@ -118,6 +118,11 @@ func readArgv(pid int) []string {
 	return argv
 }
 
+func writesToTerminal(pid int) bool {
+	target, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/1", pid)) // after an error, no terminal is known
+	return strings.HasPrefix(target, "/dev/pts/")
+}
+
 // readStandardPipes returns false for a process that is exiting, because the kernel has closed its files.
 func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
 	read := func(fd int) string {
