@@ -52,7 +52,8 @@ copy_output() {
 second_edge_port=30022
 if (: <>/dev/tcp/127.0.0.1/$second_edge_port) 2>/dev/null; then
   echo "port $second_edge_port is in use, so the demo runs one edge instead of two"
-  set -- "$@" -f=deploy/local/one-edge.yaml
+else
+  export DEMO_EDGES=2
 fi
 
 # The supervisor must be make's child, because make passes SIGTERM only to that. The reader must not be the

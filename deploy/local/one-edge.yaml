@@ -1,2 +1,0 @@
-# `make run` adds this to the demo if the port of its second edge is in use.
-cluster: {edges: 1}
