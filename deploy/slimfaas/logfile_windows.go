@@ -10,5 +10,5 @@ import (
 
 // copyLogFile fails, because the local stack does not run on Windows.
 func copyLogFile(context.Context, io.Writer, string, logquery.Options) error {
-	return errors.New("the local stack does not run on Windows; run this command in WSL")
+	return errors.New("the local stack does not run on Windows; run this command in WSL 2")
 }
