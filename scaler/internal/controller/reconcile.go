@@ -314,6 +314,7 @@ func (t *leaderTerm) updateActivity(now time.Time, fn *workload.Function, st *fu
 	if fn.CreatedAfterSync || input.LastKnownActivityAt.IsZero() {
 		input.DiscoveredOrStartedAt = fn.FirstSeenAt
 	}
+	input.ScaledFromZeroAt = fn.ScaledFromZeroAt
 	// A function that was scaled up, even with kubectl or docker, stays up for at least the
 	// idle time. So does one that started while SlimFaas was down.
 	input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, maxTime(fn.ScaledFromZeroAt, fn.StartedUnseenAt))

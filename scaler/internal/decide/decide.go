@@ -334,7 +334,10 @@ func (ev *Evaluator) endsSleep(f *Function) bool {
 	}
 	requestedAt := f.ReplicaOverride.SleepRequestedAt
 	hasBegun := !f.ForcedToSleepAt.Before(requestedAt)
-	return f.LastWakeRequestAt.After(requestedAt) || (hasBegun && ev.needs[f.Name].cause.code != "")
+	// Compose fails if a dependency stops that it has just started.
+	wasStarted := f.ScaledFromZeroAt.After(f.ForcedToSleepAt) && f.ExternalAutoscaler == ""
+	isWanted := wasStarted || ev.needs[f.Name].cause.code != ""
+	return f.LastWakeRequestAt.After(requestedAt) || (hasBegun && isWanted)
 }
 
 // awakeReason explains why a function is awake.

@@ -30,6 +30,17 @@ func TestDeploymentKeepsDependencyAwake(t *testing.T) {
 			sleep(f, false)
 			f.DiscoveredOrStartedAt = ago(time.Second)
 		}, 1, true},
+		"started after a sleep by an up that replaces nothing": {func(f *decide.Function) {
+			sleep(f, false)
+			f.DeploymentReason = ""
+			f.DiscoveredOrStartedAt = ago(time.Second)
+			f.ScaledFromZeroAt = ago(time.Second)
+		}, 1, true},
+		"unless it was only discovered after a sleep": {func(f *decide.Function) {
+			sleep(f, false)
+			f.DeploymentReason = ""
+			f.DiscoveredOrStartedAt = ago(time.Second)
+		}, 0, false},
 		"started after a forced sleep": {func(f *decide.Function) {
 			sleep(f, true)
 			f.DiscoveredOrStartedAt = ago(time.Second)

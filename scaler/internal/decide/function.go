@@ -93,6 +93,8 @@ type Function struct {
 	// DiscoveredOrStartedAt is when a function without history was first seen, or when it was last scaled up from zero. It
 	// starts the idle timeout but wakes no other function.
 	DiscoveredOrStartedAt time.Time
+	// ScaledFromZeroAt is when this scaler last saw anyone scale it up from zero.
+	ScaledFromZeroAt time.Time
 	// LastKnownActivityAt is the later of LastObservedActivityAt and the activity time that earlier leaders
 	// stored in the queue. It restarts the idle timeout.
 	LastKnownActivityAt time.Time
