@@ -64,7 +64,7 @@ var allowedImporters = map[string][]string{
 	"github.com/anishathalye/porcupine":  {"integration/history"},
 	"github.com/caarlos0/env":            {"shared/settings"},
 	"github.com/compose-spec/compose-go": {"deploy/internal/cli/validate"},
-	"github.com/containerd/errdefs":      {"scaler/internal/dockeragent"},
+	"github.com/containerd/errdefs":      {"scaler/internal/dockeragent/..."},
 	"github.com/fsnotify/fsnotify":       {"deploy/internal/filewatch"},
 	"github.com/git-pkgs/gitignore":      {"deploy/internal/filewatch"},
 	"github.com/gorilla/websocket": {
@@ -74,7 +74,7 @@ var allowedImporters = map[string][]string{
 	"github.com/hashicorp/raft":        {"queue/internal/raftnode/..."},
 	"github.com/hashicorp/raft-boltdb": {"queue/internal/raftnode/..."},
 	"github.com/klauspost/compress":    {"integration/stored"},
-	"github.com/moby/moby":             {"scaler/internal/dockeragent"},
+	"github.com/moby/moby":             {"scaler/internal/dockeragent/..."},
 	"github.com/nats-io/nats-server":   {"queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/nats-io/nats.go":       {"shared/nc", "queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/prometheus/client_golang": {

@@ -17,7 +17,7 @@ var purePackages = []string{
 	"queue/internal/dispatch/slots", "queue/internal/fsm/...", "queue/internal/priority", "queue/internal/raftcmd",
 	"queue/internal/overdue", "queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
-	"scaler/internal/drain", "scaler/internal/restart",
+	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
 	"shared/cron", "shared/internal/spelling", "shared/typed",
 }

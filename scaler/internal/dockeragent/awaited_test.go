@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
 
 func (p *deployment) publishedNeed(function string) string {
@@ -82,14 +84,6 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		p.start("web", "")
 		p.expectDatabaseIdleAfter(0)
 	})
-	simulateDeployment(t, "that replaces nothing", func(p *deployment) {
-		p.runDatabase()
-		p.create("worker", "db"+awaitsStart)
-		p.start("worker", "")
-		p.stopDatabase()
-		p.start("db", container.Starting)
-		p.expectDatabaseIdleAfter(userStartNeedPeriod)
-	})
 	simulateDeployment(t, "between two one-shot services that have run before", func(p *deployment) {
 		p.runDatabase()
 		p.create("migrate", "db"+awaitsHealth)
@@ -105,7 +99,7 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		p.expectDatabaseNeeded(9*time.Second, mayStart)
 		p.start("seed", "")
 		p.exit("seed", 0)
-		p.expectDatabaseIdleAfter(deployGracePeriod)
+		p.expectDatabaseIdleAfter(compose.GracePeriod)
 	})
 	simulateDeployment(t, "between the attempts of a migration", func(p *deployment) {
 		p.runDatabase()
@@ -119,17 +113,17 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		}
 		p.start("migrate", "")
 		p.exit("migrate", 0)
-		p.expectDatabaseIdleAfter(deployGracePeriod)
+		p.expectDatabaseIdleAfter(compose.GracePeriod)
 	})
 	simulateDeployment(t, "long after up --no-start", func(p *deployment) {
 		p.runDatabase()
 		p.create("web", "db"+awaitsHealth)
-		p.expectDatabaseIdleAfter(deployGracePeriod)
+		p.expectDatabaseIdleAfter(compose.GracePeriod)
 		p.stopDatabase()
 		p.start("db", container.Starting)
 		p.expectDatabaseNeeded(time.Minute, mayStart)
 		p.setHealth("db", container.Healthy)
-		p.expectDatabaseIdleAfter(deployGracePeriod)
+		p.expectDatabaseIdleAfter(compose.GracePeriod)
 	})
 	simulateDeployment(t, "across a restart of the agent", func(p *deployment) {
 		p.runDatabase()
@@ -151,7 +145,7 @@ func TestDependenciesOfDeploymentSleepAgain(t *testing.T) {
 	}
 	simulateDeployment(t, "after up --no-start", func(p *deployment) {
 		deploy(p)
-		p.expectDatabaseIdleAfter(deployGracePeriod)
+		p.expectDatabaseIdleAfter(compose.GracePeriod)
 		p.create("other", "")
 		p.rename("other", "0123456789ab_wiki-other")
 		p.setHealth("db", container.Healthy)
@@ -166,7 +160,7 @@ func TestDependenciesOfDeploymentSleepAgain(t *testing.T) {
 	simulateDeployment(t, "beside a migration that hangs", func(p *deployment) {
 		deploy(p)
 		p.start("migrate", "")
-		p.expectDatabaseIdleAfter(maxExecDuration)
+		p.expectDatabaseIdleAfter(compose.MaxTaskDuration)
 	})
 	simulateDeployment(t, "beside a migration in a crash loop", func(p *deployment) {
 		deploy(p)

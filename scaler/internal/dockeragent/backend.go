@@ -79,7 +79,9 @@ func (d *Driver) publishWorkload(w *workload) {
 	d.resolveDependsOn(w, state.Annotations)
 	d.dependOnNetworkOwner(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
-	state.Warnings = append(state.Warnings, d.failedDeploymentWarnings(w)...)
+	if w.holdWarning != "" {
+		state.Warnings = append(state.Warnings, w.holdWarning)
+	}
 	state.Warnings = append(state.Warnings, d.inspectWarnings(w)...)
 	state.ReadyFor = d.readyFor(w)
 	state.FailedFor = d.failedFor(w)
@@ -91,7 +93,7 @@ func (d *Driver) publishWorkload(w *workload) {
 	}
 	d.recordSleep(w, &state)
 	state.Busy = d.busyReason(w, time.Now())
-	state.NeededByDeployment = w.deploymentNeed.reason
+	state.NeededByDeployment = w.deploymentNeed.Reason
 	state.AmbiguousNames = d.ambiguousNamesOf(w)
 	d.describeReachability(w, &state)
 	if !d.publishedState.Publish(state) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -113,7 +114,7 @@ func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer)
 	hasOriginal := map[workloadKey]bool{}
 	for _, c := range functionContainers {
 		if c.Labels[labelCloneOf] == "" && len(c.Names) > 0 {
-			hasOriginal[workloadKey{c.Labels[composeProject], functionName(c.Labels, c.Names[0][1:])}] = true
+			hasOriginal[workloadKey{c.Labels[compose.LabelProject], functionName(c.Labels, c.Names[0][1:])}] = true
 		}
 	}
 	agentKilled := agentWasKilled(ctx, o.StateDir)
@@ -123,7 +124,7 @@ func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer)
 	var ids []string
 	for _, c := range functionContainers {
 		if clonedFunction := c.Labels[labelCloneOf]; clonedFunction != "" &&
-			(shouldRemove(c) || !hasOriginal[workloadKey{c.Labels[composeProject], clonedFunction}]) {
+			(shouldRemove(c) || !hasOriginal[workloadKey{c.Labels[compose.LabelProject], clonedFunction}]) {
 			ids = append(ids, c.ID)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -66,8 +67,8 @@ func (info *containerInfo) cloneSpec(name string, replicaNumber int) *containerS
 	labels := spec.options.Config.Labels
 	labels[labelCloneOf], labels[labelCloneNumber] = info.functionName, strconv.Itoa(replicaNumber)
 	if info.project != "" { // Mark the clone as one-off, so that Compose does not manage it.
-		labels[composeProject], labels[composeService] = info.project, info.labels[composeService]
-		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(composeNumberBase+replicaNumber)
+		labels[compose.LabelProject], labels[compose.LabelService] = info.project, info.labels[compose.LabelService]
+		labels[compose.LabelOneOff], labels[compose.LabelNumber] = "True", strconv.Itoa(composeNumberBase+replicaNumber)
 	}
 	labels[labelSettingsHash] = spec.settingsHash()
 	return spec
@@ -138,7 +139,8 @@ func specFromContainer(c *container.InspectResponse, name string) *containerSpec
 			// On first start, the engine adds aliases that are specific to the container. Drop them, but keep
 			// the service name that Compose adds.
 			isContainerSpecific := alias == id || alias == strings.TrimPrefix(c.Name, "/") || alias == c.Config.Hostname
-			if (!isContainerSpecific || alias == c.Config.Labels[composeService]) && !slices.Contains(settings.Aliases, alias) {
+			isShared := !isContainerSpecific || alias == c.Config.Labels[compose.LabelService]
+			if isShared && !slices.Contains(settings.Aliases, alias) {
 				settings.Aliases = append(settings.Aliases, alias)
 			}
 		}
@@ -164,7 +166,7 @@ func specFromContainer(c *container.InspectResponse, name string) *containerSpec
 func (c *containerSpec) settingsHash() string {
 	config := *c.options.Config
 	config.Labels = maps.Clone(config.Labels)
-	for _, perCloneLabel := range []string{labelSettingsHash, labelCloneNumber, composeNumber} {
+	for _, perCloneLabel := range []string{labelSettingsHash, labelCloneNumber, compose.LabelNumber} {
 		delete(config.Labels, perCloneLabel)
 	}
 	if slices.Contains(config.Env, "container=podman") { // Podman adds HOME once a container has run

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -38,7 +39,7 @@ func TestOldContainerIsLeftToCompose1(t *testing.T) {
 	t.Parallel()
 	simulate := func(name string, run func(*deployment)) {
 		simulateDeployment(t, name, func(p *deployment) {
-			p.composeVersion = "1.29.2"
+			p.version = "1.29.2"
 			p.runOnce("migrate", "db", "web")
 			run(p)
 		})
@@ -47,31 +48,37 @@ func TestOldContainerIsLeftToCompose1(t *testing.T) {
 		p.replace("db", "")
 		p.wake("web")
 		p.expectHeld(0, "is deploying its project")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
 	simulate("when its dependency becomes healthy", func(p *deployment) {
 		p.replace("db", container.Starting)
 		time.Sleep(5 * time.Minute)
 		p.setHealth("db", container.Healthy)
 		p.wake("web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
 	simulate("when a migration completes", func(p *deployment) {
 		p.replace("migrate", "")
 		time.Sleep(5 * time.Minute)
 		p.exit("migrate", 0)
 		p.wake("web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
 	simulate("for a while after a failed up", func(p *deployment) {
 		p.rename("db", "0123456789ab_wiki-db")
 		p.wake("web")
-		p.expectStartAfter(compose1ReplaceTimeout)
+		p.expectStartAfter(20 * time.Second)
 	})
 	simulate("but not throughout a migration, which may call it", func(p *deployment) {
 		p.replace("migrate", "")
 		p.wake("web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
+	})
+	simulate("but not when a new service is added", func(p *deployment) {
+		p.create("worker", "")
+		p.start("worker", "")
+		p.wake("web")
+		p.expectStartAfter(0)
 	})
 	simulate("but not without a deployment", func(p *deployment) {
 		p.start("db", "")
@@ -82,7 +89,7 @@ func TestOldContainerIsLeftToCompose1(t *testing.T) {
 	})
 	simulate("but not when a replaced function sleeps and wakes", func(p *deployment) {
 		p.replace("db", "")
-		time.Sleep(deployGracePeriod)
+		time.Sleep(compose.GracePeriod)
 		p.exit("db", 0)
 		p.start("db", "")
 		p.wake("web")
@@ -93,8 +100,8 @@ func TestOldContainerIsLeftToCompose1(t *testing.T) {
 		p.replace("web", "")
 		p.change("web", func(c *container.InspectResponse) { c.Config.Labels[function.AnnotationPort] = "80" })
 		p.exit("web", 0)
-		if hold := p.compose1Hold(time.Now(), p.services[p.containers["web"].ID]); hold.Reason != "" {
-			p.t.Errorf("compose1Hold(web) = %+v, want none", hold)
+		if hold := p.deployments.Decide(time.Now(), p.containers["web"].ID).Hold; hold.Reason != "" {
+			p.t.Errorf("hold of web = %+v, want none", hold)
 		}
 	})
 	simulateDeployment(t, "but not to a newer Compose, which forces the removal", func(p *deployment) {
@@ -108,12 +115,12 @@ func TestOldContainerIsLeftToCompose1(t *testing.T) {
 func TestStartDuringCompose1DeploymentDoesNotRelyOnEvents(t *testing.T) {
 	t.Parallel()
 	app := appContainer(0, "", false)
-	app.Config.Labels[composeVersion] = "1.29.2"
+	app.Config.Labels[compose.LabelVersion] = "1.29.2"
 	app.State = &container.State{Status: container.StateExited, StartedAt: engineTime(), FinishedAt: engineTime()}
 	app.Created = time.Now().Add(-time.Hour).Format(time.RFC3339Nano)
 	app.Config.Labels[function.AnnotationPort] = "80"
 	running := containerOnNetwork("wiki", "migrate", "own")
-	running.Config.Labels[composeVersion] = "1.29.2"
+	running.Config.Labels[compose.LabelVersion] = "1.29.2"
 	running.Created = engineTime()
 	running.State.StartedAt = engineTime()
 	delete(running.Config.Labels, labelFunction)
@@ -136,9 +143,12 @@ func TestStartDuringCompose1DeploymentDoesNotRelyOnEvents(t *testing.T) {
 	})
 	d.rootCtx = t.Context()
 	d.engineUnreachable = false
+	replaced, deployedAt := completed, time.Now().Add(-5*time.Minute)
+	replaced.ID = "replaced"
+	d.deployments.Observe(deployedAt, compose.Read(toComposeInspection(&replaced)))
+	d.deployments.Observe(deployedAt, compose.Read(toComposeInspection(running)))
+	d.deployments.Remove(deployedAt, replaced.ID)
 	observe(d, running, app)
-	d.services[running.ID].progress.isBeingDeployed = true
-	d.services[running.ID].progress.changedAt = time.Now().Add(-5 * time.Minute)
 	must[wire.LocalScaled](t)(d.Wake(wire.LocalWake{Function: "app"}))
 	d.wg.Wait()
 	const want = "is deploying its project"

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -18,13 +19,13 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 	id, plannedName := target.state.ID, target.state.Name
 	d.mu.Lock()
 	held := d.services[id]
-	isNew := held != nil && held.isNew()
-	mayBeReplaced := a.Kind == plan.Start && len(d.compose1Steps(time.Now(), held)) > 0
+	isNew := held != nil && held.HasNeverRun
+	mayBeReplaced := a.Kind == plan.Start && d.deployments.MayBeReplaced(time.Now(), id)
 	d.mu.Unlock()
 	var err error
 	switch {
 	case isNew, mayBeReplaced:
-		err = d.refreshProject(ctx, held.key())
+		err = d.refreshProject(ctx, held.Key)
 	case a.FollowsUserStop:
 		d.refreshContainer(ctx, id, false, nil)
 	default:
@@ -40,12 +41,11 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 		failureText = fmt.Sprintf("Docker could not %v it: %v", a.Kind, err)
 	case info == nil: // it was removed
 	case info.state.Name != plannedName: // the planner decides anew
-	case isNew && current != nil && !current.isNew() && a.Kind == plan.Start:
-		current.progress.wake = agentStart{} // Compose has started it
+	case isNew && current != nil && !current.HasNeverRun && a.Kind == plan.Start: // Compose has started it
 	case d.holdFor(time.Now(), info).Reason == "":
 		return true
 	}
-	d.recordPendingWake(a.ID, time.Time{})
+	d.deployments.CancelAgentStart(a.ID)
 	w.planner.RecordActionResult(time.Now(), a, failureText)
 	d.reconcile(w)
 	return false
@@ -53,8 +53,8 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 
 // refreshProject inspects a service's depends_on chain, and the other containers of its project that are new, renamed
 // or gone.
-func (d *Driver) refreshProject(ctx context.Context, service workloadKey) error {
-	list, err := d.engine.listByLabels(ctx, composeProject+"="+service.project)
+func (d *Driver) refreshProject(ctx context.Context, service compose.Key) error {
+	list, err := d.engine.listByLabels(ctx, compose.LabelProject+"="+service.Project)
 	if err != nil {
 		return err
 	}
@@ -67,11 +67,11 @@ func (d *Driver) refreshProject(ctx context.Context, service workloadKey) error 
 			ids = append(ids, list[i].ID)
 		}
 	}
-	chain := d.dependsOn.awaitedBy(service).all
+	chain := append(d.deployments.Dependencies(service), service.Service)
 	for id, s := range d.services {
-		isCompose1Step := s.isFromCompose1 && s.progress.isBeingDeployed
-		mayMatter := isCompose1Step || slices.Contains(chain, s.service) || !slices.Contains(listedNames[id], "/"+s.name)
-		if s.project == service.project && mayMatter && d.inspectProblems[id] == "" {
+		isCompose1Step := d.deployments.IsCompose1Step(id)
+		mayMatter := isCompose1Step || slices.Contains(chain, s.Service) || !slices.Contains(listedNames[id], "/"+s.name)
+		if s.Project == service.Project && mayMatter && d.inspectProblems[id] == "" {
 			ids = append(ids, id)
 		}
 	}

@@ -15,15 +15,12 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
-
-// defaultStopTimeout is how long the container engine (Docker or Podman) waits by default between the stop
-// signal and the kill.
-const defaultStopTimeout = 10 * time.Second
 
 // defaultHealthInterval is the engine's default interval between health checks.
 const defaultHealthInterval = 30 * time.Second
@@ -43,8 +40,9 @@ const (
 
 // containerInfo is what the Docker agent derives from inspecting one container.
 type containerInfo struct {
-	state        plan.Container // the part that package plan bases its decisions on
-	project      string         // Compose project; empty if not started by Compose
+	state        plan.Container    // the part that package plan bases its decisions on
+	compose      compose.Container // the part that package compose decides on
+	project      string            // Compose project; empty if not started by Compose
 	functionName string
 	namespace    string
 	image        string
@@ -97,7 +95,8 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
 	info := &containerInfo{
-		project:      labels[composeProject],
+		compose:      compose.Read(toComposeInspection(c)),
+		project:      labels[compose.LabelProject],
 		functionName: functionName(labels, name),
 		namespace:    cmp.Or(labels[labelNamespace], defaultNamespace),
 		networkOwner: networkOwner,
@@ -117,14 +116,14 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		ExitedAt:         parseEngineTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
 		OOMKilled:        c.State.OOMKilled,
-		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name),
+		IsBeingRecreated: info.compose.HasTemporaryName,
 		StopTimeout:      stopTimeoutOf(c.Config),
 		NeedsGracePeriod: needsGracePeriod(c),
 		AutoRemove:       c.HostConfig.AutoRemove,
 	}
 	info.state.CreatedAt = info.createdAt
-	info.state.IsFromCompose1 = strings.HasPrefix(labels[composeVersion], "1.")
-	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
+	info.state.IsFromCompose1 = info.compose.IsFromCompose1
+	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[compose.LabelNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
 	}
@@ -176,7 +175,7 @@ func stopTimeoutFromLabel(c *container.Config) (timeout time.Duration, found boo
 }
 
 // stopTimeoutOf returns how long a container may take to stop before it is killed. It cannot see a default
-// that is configured in the engine, and assumes defaultStopTimeout.
+// that is configured in the engine, and assumes compose.DefaultStopTimeout.
 func stopTimeoutOf(c *container.Config) time.Duration {
 	if timeout, found := stopTimeoutFromLabel(c); found {
 		return timeout
@@ -184,7 +183,7 @@ func stopTimeoutOf(c *container.Config) time.Duration {
 	if c.StopTimeout != nil { // -1 means that it is never killed
 		return time.Duration(max(*c.StopTimeout, 0)) * time.Second
 	}
-	return defaultStopTimeout
+	return compose.DefaultStopTimeout
 }
 
 // needsGracePeriod reports whether a container has a grace period of its own, or can write to a volume or bind mount.

@@ -5,39 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
-
-// need is how much a service needs a dependency. Only needsReady keeps it waiting for one that has failed.
-type need int
-
-const (
-	needsRemembered need = iota // only a remembered entry names the dependency
-	needsStarted
-	needsReady // service_healthy or service_completed_successfully
-)
-
-// dependsOnEntry is an entry of Compose's depends_on.
-type dependsOnEntry struct {
-	service   string
-	need      need
-	isOneShot bool
-}
-
-func parseDependsOn(label string) (entries []dependsOnEntry) {
-	for text := range strings.SplitSeq(label, ",") {
-		service, options, _ := strings.Cut(text, ":")
-		condition, _, _ := strings.Cut(options, ":")
-		entry := dependsOnEntry{service: service, need: needsReady, isOneShot: condition == "service_completed_successfully"}
-		if condition == "service_started" {
-			entry.need = needsStarted
-		}
-		if service != "" {
-			entries = append(entries, entry)
-		}
-	}
-	return entries
-}
 
 // serviceGraph holds the dependencies between the services of all projects. The key of a function is its name.
 type serviceGraph struct {
@@ -46,8 +16,8 @@ type serviceGraph struct {
 	functionByService map[workloadKey]string // by project and Compose service
 	functionByName    map[workloadKey]string // by project and short name
 	functionByAlias   map[string]string
-	records           dependsOnRecords
-	currentEntries    map[string][]dependsOnEntry // those that are not remembered, with keys as services
+	deployments       *compose.Tracker
+	currentEntries    map[string][]compose.Entry // those that are not remembered, with keys as services
 }
 
 // serviceGraph returns the graph of the current containers. The caller holds d.mu.
@@ -60,8 +30,8 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		functionByAlias:   map[string]string{},
 		functionByService: map[workloadKey]string{},
 		functionByName:    map[workloadKey]string{},
-		records:           d.dependsOn,
-		currentEntries:    map[string][]dependsOnEntry{},
+		deployments:       d.deployments,
+		currentEntries:    map[string][]compose.Entry{},
 	}
 	primaries := map[string]*containerInfo{}
 	for name, w := range d.workloadByName {
@@ -69,29 +39,29 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		g.functionByAlias[d.names[w.service()].Alias()] = name
 		if primary := w.primaryContainer(); primary != nil {
 			primaries[name] = primary
-			g.functionByService[workloadKey{w.project, primary.labels[composeService]}] = name
+			g.functionByService[workloadKey{w.project, primary.labels[compose.LabelService]}] = name
 		}
 	}
 	var oneShots []string
 	for id, s := range d.services {
-		record := d.dependsOn[s.key()]
-		entries := g.parse(s.project, record.combined())
+		record := d.deployments.DependsOn(s.Key)
+		entries := g.parse(s.Project, record.Combined())
 		for _, entry := range entries {
-			if entry.isOneShot {
-				oneShots = append(oneShots, entry.service)
+			if entry.IsOneShot {
+				oneShots = append(oneShots, entry.Service)
 			}
 		}
 		if len(entries) == 0 || id == d.ownContainerID {
 			continue
 		}
-		key := g.key(s.project, s.service)
-		g.services[key] = function.ComposeService{DependsOn: servicesOf(entries)}
-		g.currentEntries[key] = g.parse(s.project, record.label)
+		key := g.key(s.Project, s.Service)
+		g.services[key] = function.ComposeService{DependsOn: compose.ServicesOf(entries)}
+		g.currentEntries[key] = g.parse(s.Project, record.Label)
 	}
 	for name, primary := range primaries {
 		spec, _ := function.Parse(primary.functionName, primary.labels)
 		g.addService(g.services, name, primary.workloadKey(), primary.labels, &spec)
-		g.currentEntries[name] = g.parse(primary.project, g.records.forContainer(primary.labels).label)
+		g.currentEntries[name] = g.parse(primary.project, g.deployments.DependsOnOfContainer(primary.labels).Label)
 	}
 	for _, key := range oneShots {
 		service := g.services[key]
@@ -111,32 +81,25 @@ func (g *serviceGraph) key(project, service string) string {
 }
 
 // parse returns the entries of a depends_on label, with keys as services.
-func (g *serviceGraph) parse(project, label string) []dependsOnEntry {
-	entries := parseDependsOn(label)
+func (g *serviceGraph) parse(project, label string) []compose.Entry {
+	entries := compose.ParseDependsOn(label)
 	for i := range entries {
-		entries[i].service = g.key(project, entries[i].service)
+		entries[i].Service = g.key(project, entries[i].Service)
 	}
 	return entries
 }
 
-func servicesOf(entries []dependsOnEntry) (services []string) {
-	for _, entry := range entries {
-		services = append(services, entry.service)
-	}
-	return services
-}
-
 // needsOf returns how much the service from needs each of its dependencies, by the strictest entry that names it. Like
 // ComposeDependencies, it follows depends_on through the services that a wake does not start.
-func (g *serviceGraph) needsOf(from string, dependencies []string) map[string]need {
-	needs := map[string]need{from: needsReady}
+func (g *serviceGraph) needsOf(from string, dependencies []string) map[string]compose.Condition {
+	needs := map[string]compose.Condition{from: compose.NeedsReady}
 	for toVisit := []string{from}; len(toVisit) > 0; toVisit = toVisit[1:] {
 		for _, entry := range g.currentEntries[toVisit[0]] {
-			isStartedByWake := slices.Contains(dependencies, entry.service) && !g.services[entry.service].IsOneShot
-			if _, isVisited := needs[entry.service]; !isVisited && !isStartedByWake {
-				toVisit = append(toVisit, entry.service)
+			isStartedByWake := slices.Contains(dependencies, entry.Service) && !g.services[entry.Service].IsOneShot
+			if _, isVisited := needs[entry.Service]; !isVisited && !isStartedByWake {
+				toVisit = append(toVisit, entry.Service)
 			}
-			needs[entry.service] = max(needs[entry.service], entry.need)
+			needs[entry.Service] = max(needs[entry.Service], entry.Condition)
 		}
 	}
 	return needs
@@ -146,7 +109,7 @@ func (g *serviceGraph) needsOf(from string, dependencies []string) map[string]ne
 func (g *serviceGraph) rememberedDependencies(name string) (remembered []string) {
 	needs := g.needsOf(name, g.added[name])
 	for _, dependency := range g.added[name] {
-		if needs[dependency] == needsRemembered {
+		if needs[dependency] == compose.NeedsRemembered {
 			remembered = append(remembered, dependency)
 		}
 	}
@@ -164,19 +127,20 @@ func (g *serviceGraph) addService(
 			spec.DependsOn[i] = name
 		}
 	}
-	record := g.records.forContainer(labels)
-	dependsOn := servicesOf(g.parse(from.project, record.label))
-	if record.remembered != "" {
+	record := g.deployments.DependsOnOfContainer(labels)
+	dependsOn := compose.ServicesOf(g.parse(from.project, record.Label))
+	if record.Remembered != "" {
 		// They are reached through a service of their own, because an indirect entry gives way to a direct one.
 		rememberedKey := "~remembered/" + key
-		services[rememberedKey] = function.ComposeService{DependsOn: servicesOf(g.parse(from.project, record.remembered))}
+		remembered := compose.ServicesOf(g.parse(from.project, record.Remembered))
+		services[rememberedKey] = function.ComposeService{DependsOn: remembered}
 		dependsOn = append(dependsOn, rememberedKey)
 	}
 	services[key] = function.ComposeService{
 		Spec:         spec,
 		HasLabel:     function.HasDependsOn(labels),
 		DependsOn:    dependsOn,
-		IsRemembered: record.remembered != "" && record.label == "",
+		IsRemembered: record.Remembered != "" && record.Label == "",
 	}
 }
 
@@ -201,8 +165,8 @@ func (g *serviceGraph) preferProject(from workloadKey, dependsOn []string) []str
 // SlimFaas/DependsOn.
 func (g *serviceGraph) dependenciesOfTask(labels map[string]string, labelled []string) []string {
 	const key = "~task" // sorts last, so that it takes precedence over no function's entry
-	from := workloadKey{project: labels[composeProject]}
-	if g.records.forContainer(labels).isEmpty() {
+	from := workloadKey{project: labels[compose.LabelProject]}
+	if g.deployments.DependsOnOfContainer(labels).IsEmpty() {
 		return g.preferProject(from, labelled)
 	}
 	services := maps.Clone(g.services)

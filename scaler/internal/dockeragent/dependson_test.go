@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -23,10 +24,10 @@ func TestDependsOnIsFollowedThroughAllServicesButSlimFaas(t *testing.T) {
 	t.Parallel()
 	for image, want := range map[string]string{"wiki": "db", "slimfaas/slimfaas:dev": ""} {
 		app := containerOnNetwork("wiki", "app", "proxy")
-		app.Config.Labels[composeDependsOn] = "between:service_started:false"
+		app.Config.Labels[compose.LabelDependsOn] = "between:service_started:false"
 		between := containerOnNetwork("wiki", "between", "proxy")
 		between.Config.Image = image
-		between.Config.Labels[composeDependsOn] = "db:service_healthy:false"
+		between.Config.Labels[compose.LabelDependsOn] = "db:service_healthy:false"
 		delete(between.Config.Labels, labelFunction)
 		d := newInertDriver(t)
 		observe(d, app, containerOnNetwork("wiki", "db", "own"), between)

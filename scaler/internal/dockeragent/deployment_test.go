@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -13,7 +14,9 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -23,6 +26,8 @@ const (
 	awaitsCompletion = ":service_completed_successfully:false"
 	awaitsHealth     = ":service_healthy:false"
 	awaitsStart      = ":service_started:false"
+
+	crashLoopRestarts = 3 // as the manual says
 )
 
 // deployment reports the containers of the project wiki to a driver, in virtual time. The driver's actions never reach
@@ -32,7 +37,7 @@ type deployment struct {
 	t          *testing.T
 	containers map[string]*container.InspectResponse // by service
 
-	composeVersion string
+	version string // of Compose
 }
 
 func simulateDeployment(t *testing.T, name string, run func(*deployment)) {
@@ -62,7 +67,7 @@ func (p *deployment) startAgent(stateDir string) {
 		d.updateService(c.ID, info)
 		d.updateContainer(c.ID, info, true)
 	}
-	d.updateDependsOn()
+	d.deployments.UpdateDependsOn()
 	d.nameInitialWorkloads()
 	d.hasSynced = true
 	d.engineUnreachable = false
@@ -92,9 +97,9 @@ func (p *deployment) change(service string, edit func(*container.InspectResponse
 func (p *deployment) create(service, dependsOn string) {
 	c := containerOnNetwork("wiki", service, "own")
 	c.ID += engineTime()
-	c.Config.Labels[composeDependsOn] = dependsOn
-	c.Config.Labels[composeOneOff] = "False"
-	c.Config.Labels[composeVersion] = p.composeVersion
+	c.Config.Labels[compose.LabelDependsOn] = dependsOn
+	c.Config.Labels[compose.LabelOneOff] = "False"
+	c.Config.Labels[compose.LabelVersion] = p.version
 	if !strings.HasPrefix(service, "web") && service != "db" {
 		delete(c.Config.Labels, labelFunction)
 	}
@@ -146,7 +151,7 @@ func (p *deployment) isStarted(service string) bool {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.services[p.containers[service].ID].progress.pendingWake.at.IsZero()
+	return p.deployments.IsAgentStarting(p.containers[service].ID)
 }
 
 // expectHeld checks that web is not started for a while, and what its replica says.
@@ -177,13 +182,12 @@ func (p *deployment) expectStartAfter(delay time.Duration) {
 func TestNewContainerIsLeftToCompose(t *testing.T) {
 	t.Parallel()
 	simulateDeployment(t, "after its creation", func(p *deployment) {
-		p.create("migrate", "")
-		p.create("web", "migrate"+awaitsCompletion)
+		p.create("web", "")
 		p.wake("web")
 		if r := p.expectHeld(0, "waits for Compose"); r.State != wire.LocalStarting || r.Cause.IsFailure() {
 			p.t.Errorf("replica = %+v, want one that is starting", r)
 		}
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
 	simulateDeployment(t, "through every step of its chain", func(p *deployment) {
 		p.create("cache", "")
@@ -203,20 +207,58 @@ func TestNewContainerIsLeftToCompose(t *testing.T) {
 		p.start("migrate", "")
 		p.expectHeld(30*time.Minute, "waits for migrate to complete")
 		p.exit("migrate", 0)
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
-	simulateDeployment(t, "during a pre_start hook", func(p *deployment) {
-		p.create("web", "")
+	simulateDeployment(t, "until its migration has run", func(p *deployment) {
+		const advice = "migrate has not run; run in the project wiki: docker compose up -d web"
+		hasWarning := func() bool {
+			synctest.Wait()
+			return strings.Contains(strings.Join(p.publishedState.Workload("web").Warnings, "\n"), "docker compose up")
+		}
+		p.create("migrate", "")
+		p.create("web", "migrate"+awaitsCompletion)
+		if hasWarning() {
+			p.t.Error("web has a warning during its deployment, want none")
+		}
+		time.Sleep(compose.GracePeriod)
+		if !hasWarning() {
+			p.t.Errorf("web has no warning after its deployment has ended, want %q", advice)
+		}
 		p.wake("web")
-		p.create("hook", "")
-		p.change("hook", func(c *container.InspectResponse) {
-			c.Config.Labels = map[string]string{composeProject: "wiki", composeService: "web"}
-			c.HostConfig.AutoRemove = true
-		})
-		p.start("hook", "")
-		p.expectHeld(time.Minute, "pre_start hook")
-		p.remove("hook")
-		p.expectStartAfter(deployGracePeriod)
+		if r := p.expectHeld(24*time.Hour, advice); r.State != wire.LocalBackoff {
+			p.t.Errorf("replica = %+v, want one that fails to start, and so yields its exclusive group", r)
+		}
+		p.start("migrate", "")
+		p.failAndAwaitRestart("migrate")
+		p.expectHeld(time.Second, "waits for migrate to complete")
+		p.start("migrate", "")
+		p.expectHeld(24*time.Hour, "migrate has not finished")
+		p.exit("migrate", 0)
+		p.expectStartAfter(compose.GracePeriod)
+	})
+	simulateDeployment(t, "during a late attempt of its migration", func(p *deployment) {
+		p.create("migrate", "")
+		p.create("web", "migrate"+awaitsCompletion)
+		p.wake("web")
+		for range crashLoopRestarts {
+			p.start("migrate", "")
+			p.failAndAwaitRestart("migrate")
+		}
+		p.expectHeld(0, "migrate keeps restarting")
+		p.start("migrate", "")
+		p.expectHeld(time.Minute, "waits for migrate to complete")
+	})
+	simulateDeployment(t, "without holding a plain dependent that has run", func(p *deployment) {
+		p.create("website", "web"+awaitsStart)
+		p.start("website", "")
+		p.exit("website", 0)
+		p.create("migrate", "")
+		p.create("web", "migrate"+awaitsCompletion)
+		p.wake("web")
+		p.expectHeld(compose.GracePeriod, "migrate has not run")
+		if got := p.publishedState.Workload("web").FailedFor; !slices.Equal(got, []string{"website"}) {
+			p.t.Errorf("FailedFor = %q, want website", got)
+		}
 	})
 	simulateDeployment(t, "while a database that a request has woken becomes healthy", func(p *deployment) {
 		p.create("db", "")
@@ -224,7 +266,7 @@ func TestNewContainerIsLeftToCompose(t *testing.T) {
 		p.exit("db", 0)
 		p.create("web", "db"+awaitsHealth)
 		p.wake("web")
-		p.recordPendingWake(p.containers["db"].ID, time.Now())
+		p.deployments.BeginAgentStart(time.Now(), p.containers["db"].ID)
 		p.start("db", container.Starting)
 		p.expectHeld(time.Minute, "waits for db")
 	})
@@ -239,7 +281,7 @@ func TestNewContainerIsLeftToCompose(t *testing.T) {
 	})
 }
 
-func TestEveryWaitForComposeEnds(t *testing.T) {
+func TestWaitForNextStepEnds(t *testing.T) {
 	t.Parallel()
 	simulateDeployment(t, "a seed step outside its chain", func(p *deployment) {
 		p.create("web", "")
@@ -247,14 +289,25 @@ func TestEveryWaitForComposeEnds(t *testing.T) {
 		p.create("last", "seed"+awaitsCompletion)
 		p.start("seed", "")
 		p.wake("web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
-	simulateDeployment(t, "a seed step that waits for it", func(p *deployment) {
-		p.create("seed", "")
-		p.create("web", "seed"+awaitsCompletion)
-		p.start("seed", "")
+	simulateDeployment(t, "a health check without a result", func(p *deployment) {
+		p.create("cache", "")
+		p.create("web", "cache"+awaitsHealth)
+		p.start("cache", container.Starting)
 		p.wake("web")
-		p.expectStartAfter(maxDeployStepDuration + deployGracePeriod)
+		p.expectStartAfter(time.Hour + compose.GracePeriod)
+	})
+	simulateDeployment(t, "a migration that only a replaced container named", func(p *deployment) {
+		p.create("migrate", "")
+		p.create("web", "migrate"+awaitsCompletion)
+		p.containers["old"] = p.containers["web"]
+		p.create("web", "")
+		p.change("web", func(c *container.InspectResponse) { c.Config.Labels[compose.LabelReplaces] = "web-1" })
+		p.remove("old")
+		time.Sleep(compose.GracePeriod)
+		p.wake("web")
+		p.expectStartAfter(0)
 	})
 	simulateDeployment(t, "a crash loop", func(p *deployment) {
 		p.create("cache", "")
@@ -272,7 +325,7 @@ func TestEveryWaitForComposeEnds(t *testing.T) {
 		p.create("other", "")
 		p.rename("other", "0123456789ab_wiki-other")
 		p.wake("web")
-		p.expectStartAfter(time.Minute + defaultStopTimeout + deployGracePeriod)
+		p.expectStartAfter(time.Minute + compose.DefaultStopTimeout + compose.GracePeriod)
 	})
 	simulateDeployment(t, "a first wake long after up --no-start", func(p *deployment) {
 		p.create("db", "")
@@ -300,7 +353,7 @@ func TestEveryWaitForComposeEnds(t *testing.T) {
 
 func TestFailedOneShotKeepsNewContainerStopped(t *testing.T) {
 	t.Parallel()
-	const advice = "migrate has failed; correct that, and run in the project wiki: docker compose up -d"
+	const advice = "migrate has failed; correct that, and run in the project wiki: docker compose up -d web"
 	deploy := func(p *deployment) {
 		p.create("migrate", "")
 		p.create("api", "migrate"+awaitsCompletion)
@@ -324,9 +377,9 @@ func TestFailedOneShotKeepsNewContainerStopped(t *testing.T) {
 		p.start("migrate", "")
 		p.expectHeld(time.Minute, "waits for migrate")
 		p.exit("migrate", 0)
-		p.expectStartAfter(deployGracePeriod)
-		if saved := p.failuresToSave(); len(saved) > 0 {
-			p.t.Errorf("failuresToSave() = %v, want none", saved)
+		p.expectStartAfter(compose.GracePeriod)
+		if saved := p.deployments.Memory().FailedOneShots; len(saved) > 0 {
+			p.t.Errorf("FailedOneShots = %v, want none", saved)
 		}
 	})
 	simulateDeployment(t, "whose command is missing", func(p *deployment) {
@@ -344,7 +397,95 @@ func TestFailedOneShotKeepsNewContainerStopped(t *testing.T) {
 		p.exit("migrate", 1)
 		p.create("web", "migrate"+awaitsCompletion)
 		p.wake("web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
+	})
+}
+
+// sendEvent reports an event of a service's container a moment later. signal may be empty.
+func (p *deployment) sendEvent(service string, action events.Action, signal string) {
+	time.Sleep(time.Nanosecond)
+	c := p.containers[service]
+	attributes := maps.Clone(c.Config.Labels)
+	attributes["signal"] = signal
+	p.handleEvent(p.rootCtx, events.Message{
+		Type:     events.ContainerEventType,
+		Action:   action,
+		TimeNano: time.Now().UnixNano(),
+		Actor:    events.Actor{ID: c.ID, Attributes: attributes},
+	})
+	p.change(service, func(*container.InspectResponse) {})
+}
+
+func (p *deployment) scale(name string, replicas int) {
+	p.t.Helper()
+	must[wire.LocalScaled](p.t)(p.Scale(wire.LocalScale{
+		Function:   name,
+		Replicas:   replicas,
+		Epoch:      1,
+		IfRevision: p.publishedState.Workload(name).Revision,
+	}))
+}
+
+func TestStopOfAnotherServiceRenewsWait(t *testing.T) {
+	t.Parallel()
+	simulate := func(name string, wantDelay time.Duration, stop func(*deployment)) {
+		simulateDeployment(t, name, func(p *deployment) {
+			p.create("web", "")
+			p.runDatabase() // its stop signal is 28
+			stop(p)
+			p.wake("web")
+			p.expectStartAfter(max(wantDelay-time.Nanosecond, 0))
+		})
+	}
+	simulate("until its stop timeout", compose.DefaultStopTimeout+compose.GracePeriod, func(p *deployment) {
+		p.sendEvent("db", events.ActionKill, "28")
+	})
+	simulate("until it exits", compose.GracePeriod, func(p *deployment) {
+		p.sendEvent("db", events.ActionKill, "28")
+		time.Sleep(5 * time.Second)
+		p.exit("db", 0)
+		time.Sleep(time.Nanosecond)
+	})
+	simulate("but not a reload", 0, func(p *deployment) { p.sendEvent("db", events.ActionKill, "1") })
+	simulate("but not a switch in an exclusive group, even if its events are late", 0, func(p *deployment) {
+		p.scale("db", 0)
+		p.sendEvent("db", events.ActionKill, "28")
+		p.exit("db", 137)
+		p.sendEvent("db", events.ActionKill, "9")
+	})
+}
+
+func TestCopiedFilesHoldOnlyContainersThatHaveNeverRun(t *testing.T) {
+	t.Parallel()
+	deploy := func(p *deployment) {
+		p.create("web", "")
+		p.change("web", func(c *container.InspectResponse) { c.Config.Labels[function.AnnotationPort] = "80" })
+		p.sendEvent("web", events.ActionExtractToDir, "")
+		p.start("web", "")
+		p.exit("web", 0)
+	}
+	simulateDeployment(t, "after a down and a restart of the agent", func(p *deployment) {
+		deploy(p)
+		p.remove("web")
+		p.restartAgent()
+		p.create("web", "")
+		p.wake("web")
+		p.expectHeld(24*time.Hour, "inline configs")
+	})
+	simulateDeployment(t, "neither one that has run, nor its clone", func(p *deployment) {
+		deploy(p)
+		p.create("migrate", "")
+		p.change("web", func(c *container.InspectResponse) {
+			c.Config.Labels[compose.LabelDependsOn] = "migrate" + awaitsCompletion
+		})
+		p.restartAgent()
+		w := p.workloadByName["web"]
+		w.planner.HasPort = true
+		w.planner.Scale(time.Now(), 2, nil)
+		p.updateHolds(time.Now(), w)
+		if actions, _ := w.planner.NextActions(time.Now()); len(actions) != 2 {
+			p.t.Errorf("actions = %+v, want a start and a clone", actions)
+		}
 	})
 }
 
@@ -362,7 +503,7 @@ func TestRenamedContainerIsLeftToItsTool(t *testing.T) {
 		setAside(p)
 		p.wake("web")
 		p.expectHeld(0, "has just renamed wiki-web")
-		p.expectStartAfter(deployGracePeriod)
+		p.expectStartAfter(compose.GracePeriod)
 	})
 	simulateDeployment(t, "while a newer one has its name", func(p *deployment) {
 		setAside(p)
@@ -371,12 +512,7 @@ func TestRenamedContainerIsLeftToItsTool(t *testing.T) {
 		time.Sleep(time.Minute)
 		p.restartAgent()
 		p.wake("web")
-		must[wire.LocalScaled](p.t)(p.Scale(wire.LocalScale{
-			Function:   "web",
-			Replicas:   2,
-			Epoch:      1,
-			IfRevision: p.publishedState.Workload("web").Revision,
-		}))
+		p.scale("web", 2)
 		if isNewStarted, isOldStarted := p.isStarted("web"), p.isStarted("old"); !isNewStarted || isOldStarted {
 			p.t.Errorf("the new container was started: %v, the old one: %v; want only the new", isNewStarted, isOldStarted)
 		}
@@ -447,10 +583,12 @@ func TestFirstStartDoesNotRelyOnEvents(t *testing.T) {
 	})
 	d.rootCtx = t.Context()
 	d.engineUnreachable = false
-	created := *running
-	created.State = app.State
-	observe(d, &created, app)
-	d.services[app.ID].progress.seenAt = time.Now().Add(-time.Hour)
+	completed := *running
+	completed.State = &container.State{Status: container.StateExited}
+	for _, c := range []*container.InspectResponse{&completed, app} {
+		d.deployments.Observe(time.Now().Add(-time.Hour), compose.Read(toComposeInspection(c)))
+	}
+	observe(d, &completed, app)
 	must[wire.LocalScaled](t)(d.Wake(wire.LocalWake{Function: "app"}))
 	d.wg.Wait()
 	const want = "waits for migrate to complete"

@@ -21,8 +21,8 @@ func findAmbiguousNames(services map[string]*serviceContainer) (names []wire.Loc
 	for _, s := range services {
 		for network, aliases := range s.aliases {
 			for _, alias := range aliases {
-				if key := (dnsName{network, alias}); !slices.Contains(projectsByName[key], s.project) {
-					projectsByName[key] = append(projectsByName[key], s.project)
+				if key := (dnsName{network, alias}); !slices.Contains(projectsByName[key], s.Project) {
+					projectsByName[key] = append(projectsByName[key], s.Project)
 				}
 			}
 		}
@@ -45,7 +45,7 @@ func findAmbiguousNames(services map[string]*serviceContainer) (names []wire.Loc
 func findClient(services map[string]*serviceContainer, name wire.LocalAmbiguousName) (client string) {
 	for _, s := range services {
 		aliases, isAttached := s.aliases[name.Network]
-		if isAttached && slices.Contains(name.Projects, s.project) && !slices.Contains(aliases, name.Name) {
+		if isAttached && slices.Contains(name.Projects, s.Project) && !slices.Contains(aliases, name.Name) {
 			client = max(client, s.name)
 		}
 	}

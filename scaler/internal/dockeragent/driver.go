@@ -6,8 +6,8 @@
 // creates or removes them. The first original is the primary, whose labels configure the function. For more
 // replicas, the agent creates clones of the primary.
 //
-// Package plan decides what to do with a function's containers. This package observes the engine, executes
-// the decisions and publishes the result.
+// Package plan decides what to do with a function's containers, and package compose which of them are left to a
+// deployment. This package observes the engine, executes the decisions and publishes the result.
 //
 // A starting agent treats every running container as wanted. It stores only what the engine does not show; see
 // savedState.
@@ -23,12 +23,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -88,8 +89,7 @@ type Driver struct {
 	workloadByName      map[string]*workload // by function name
 	refreshLocks        map[string]*refreshLock
 	services            map[string]*serviceContainer // by container ID
-	dependsOn           dependsOnRecords
-	deployHistory       deployHistory
+	deployments         *compose.Tracker
 	renames             renames
 	inspectProblems     map[string]string         // by container ID
 	lenientJobs         map[string][]string       // by function: the jobs that do not wait for it if it has failed
@@ -109,14 +109,6 @@ type Driver struct {
 // workloadKey identifies a workload. Two Compose projects may use the same short name.
 type workloadKey struct{ project, name string }
 
-// String returns the key's form in the state file.
-func (k workloadKey) String() string { return k.project + "/" + k.name }
-
-func parseWorkloadKey(text string) workloadKey {
-	project, name, _ := strings.Cut(text, "/")
-	return workloadKey{project, name}
-}
-
 // workload holds one function's containers, and the planner that decides which of them should run.
 type workload struct {
 	workloadKey
@@ -126,8 +118,8 @@ type workload struct {
 	containers        map[string]*containerInfo // by container ID
 	readiness         map[string]*readiness     // by container ID
 	otherOpenPorts    []int                     // the latest result of scanOtherPorts, which outlasts a sleep
-	startedByUserAt   time.Time                 // when Compose or Docker last ended its sleep
-	deploymentNeed    deploymentNeed            // as of the last reconcile
+	deploymentNeed    compose.Need              // as of the last reconcile
+	holdWarning       string                    // likewise; see updateHolds
 	reconcileTimer    *time.Timer
 	loggedDiagnostics string // problems and warnings last logged
 }
@@ -152,7 +144,7 @@ func New(o Options) (*Driver, error) {
 		engineUnreachable:   true,
 		stopHistory:         stopHistory{},
 		services:            map[string]*serviceContainer{},
-		deployHistory:       deployHistory{stepEndedAt: map[string]time.Time{}, failedAt: map[workloadKey]time.Time{}},
+		deployments:         compose.NewTracker(compose.Memory{}),
 		renames:             renames{},
 		inspectProblems:     map[string]string{},
 		execs:               map[string]execSession{},
@@ -284,21 +276,19 @@ func (d *Driver) reconcile(w *workload) {
 		}
 	}
 	now := time.Now()
-	for id, info := range w.containers {
-		w.planner.SetHold(id, d.holdFor(now, info))
-	}
-	w.deploymentNeed = deploymentNeed{}
+	deadlines := d.updateHolds(now, w)
+	w.deploymentNeed = compose.Need{}
 	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
-		actions, nextPassAt := w.planner.NextActions(now)
+		actions, nextActionAt := w.planner.NextActions(now)
 		for _, a := range actions {
 			d.startAction(w, a)
 		}
-		w.deploymentNeed = d.deploymentNeedFor(now, w)
-		if until := w.deploymentNeed.until; !until.IsZero() && (nextPassAt.IsZero() || until.Before(nextPassAt)) {
-			nextPassAt = until
+		if primary := w.primaryContainer(); primary != nil && w.planner.DesiredReplicas() > 0 { // a need wakes nothing
+			w.deploymentNeed = d.deployments.NeedFor(now, primary.compose.Key)
 		}
-		if !nextPassAt.IsZero() {
-			w.reconcileTimer = time.AfterFunc(time.Until(nextPassAt), func() {
+		deadlines = slices.DeleteFunc(append(deadlines, nextActionAt, w.deploymentNeed.Until), time.Time.IsZero)
+		if len(deadlines) > 0 {
+			w.reconcileTimer = time.AfterFunc(time.Until(slices.MinFunc(deadlines, time.Time.Compare)), func() {
 				d.mu.Lock()
 				defer d.mu.Unlock()
 				if d.workloads[w.workloadKey] == w {
@@ -323,7 +313,10 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		spec = target.cloneSpec(w.planner.CloneName(a.Number), a.Number)
 	}
 	if a.Kind == plan.Start {
-		d.recordPendingWake(a.ID, time.Now())
+		d.deployments.BeginAgentStart(time.Now(), a.ID)
+	}
+	if a.Kind == plan.Stop {
+		d.deployments.RecordAgentStop(a.ID)
 	}
 	ctx := d.rootCtx
 	d.wg.Go(func() {
@@ -351,7 +344,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 			log.Info("container action completed", "action", a.Kind.String())
 		}
 		recordResult := func() {
-			d.recordPendingWake(a.ID, time.Time{})
+			d.deployments.EndAgentStart(a.ID)
 			w.planner.RecordActionResult(time.Now(), a, failureText)
 		}
 		if id != "" {
@@ -410,22 +403,11 @@ func (w *workload) primaryContainer() *containerInfo {
 		if info.state.IsClone || info.state.Status == plan.Removing {
 			continue
 		}
-		if primary == nil || isBetterPrimary(info, primary) {
+		if primary == nil || info.state.IsBetterPrimary(&primary.state) {
 			primary = info
 		}
 	}
 	return primary
-}
-
-// isBetterPrimary reports whether a is a better primary container than b.
-func isBetterPrimary(a, b *containerInfo) bool {
-	if a.state.IsBeingRecreated != b.state.IsBeingRecreated {
-		return !a.state.IsBeingRecreated
-	}
-	if a.state.ReplicaNumber != b.state.ReplicaNumber {
-		return a.state.ReplicaNumber < b.state.ReplicaNumber
-	}
-	return a.createdAt.After(b.createdAt) // of two with the same number, prefer the newer
 }
 
 // annotations returns the SlimFaas/ labels of the primary container, which serve as the function's annotations.

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -388,8 +389,8 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	env.createFunction("shared", nil, func(_ *container.Config, h *container.HostConfig) {
 		h.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: t.TempDir(), Target: "/data"}}
 	})
-	env.createFunction("twice", map[string]string{composeProject: "one"}, nil)
-	env.createFunction("twin", map[string]string{labelApp: "twice", composeProject: "two"}, nil)
+	env.createFunction("twice", map[string]string{compose.LabelProject: "one"}, nil)
+	env.createFunction("twin", map[string]string{labelApp: "twice", compose.LabelProject: "two"}, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
@@ -471,17 +472,17 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 	env := newEngineEnv(t)
 	withComposeService := func(name string, labels map[string]string) map[string]string {
-		labels[composeProject] = env.namespace
-		labels[composeService] = name
+		labels[compose.LabelProject] = env.namespace
+		labels[compose.LabelService] = name
 		return labels
 	}
 	env.createFunction("shop",
 		withComposeService("shop", map[string]string{
-			composeDependsOn: "db:service_healthy:false,proxy:service_started:true",
+			compose.LabelDependsOn: "db:service_healthy:false,proxy:service_started:true",
 		}), nil)
 	env.createFunction("own",
 		withComposeService("own", map[string]string{
-			composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop",
+			compose.LabelDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop",
 		}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()

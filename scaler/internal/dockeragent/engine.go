@@ -22,6 +22,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -195,7 +196,7 @@ func (e *engine) stopContainer(ctx context.Context, id string, config *container
 		timeout = stopTimeout + stopRequestMargin
 		options.Timeout = &seconds
 	} else if e.isPodman.Load() && config.StopTimeout == nil { // Podman would kill it at once
-		seconds := int(defaultStopTimeout / time.Second)
+		seconds := int(compose.DefaultStopTimeout / time.Second)
 		options.Timeout = &seconds
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -272,7 +273,7 @@ func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.Ev
 		string(events.ActionCreate), string(events.ActionStart), string(events.ActionKill), string(events.ActionDie),
 		string(events.ActionStop),
 		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy),
-		string(events.ActionRemove),
+		string(events.ActionRemove), string(events.ActionExtractToDir),
 		string(events.ActionHealthStatus), string(events.ActionUpdate), string(events.ActionConnect),
 		string(events.ActionDisconnect), podmanEventDied, podmanEventCleanup)
 	return e.api().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})

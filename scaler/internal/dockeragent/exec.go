@@ -11,14 +11,11 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
-
-// maxExecDuration is how long one `docker exec`, `docker compose run` or one-shot service keeps a function awake. It
-// may be a forgotten shell.
-const maxExecDuration = 6 * time.Hour
 
 // execSession is a command that runs in a function's container.
 type execSession struct {
@@ -116,9 +113,9 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 	for _, session := range d.execs {
 		info := w.containers[session.containerID]
 		isRunning := info != nil && info.state.Status == plan.Running
-		if isRunning && !session.isHealthCheck && now.Sub(session.startedAt) < maxExecDuration {
+		if isRunning && !session.isHealthCheck && now.Sub(session.startedAt) < compose.MaxTaskDuration {
 			return "a command of docker exec is running, which keeps it awake for up to " +
-				typed.FormatDuration(maxExecDuration)
+				typed.FormatDuration(compose.MaxTaskDuration)
 		}
 	}
 	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
@@ -126,9 +123,9 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 	}
 	for _, s := range d.services {
 		isRunning := s.oneOff != nil && s.oneOff.state.Status == plan.Running
-		if isRunning && now.Sub(s.oneOff.state.StartedAt) < maxExecDuration && d.oneOffDependsOn(s.oneOff, w) {
+		if isRunning && now.Sub(s.oneOff.state.StartedAt) < compose.MaxTaskDuration && d.oneOffDependsOn(s.oneOff, w) {
 			return "a container of docker compose run depends on it, which keeps it awake for up to " +
-				typed.FormatDuration(maxExecDuration)
+				typed.FormatDuration(compose.MaxTaskDuration)
 		}
 	}
 	return ""
@@ -142,7 +139,10 @@ func (d *Driver) oneOffDependsOn(oneOff *containerInfo, w *workload) bool {
 		spec, _ = function.Parse(oneOff.functionName, oneOff.annotations())
 	}
 	// Compose has started what depends_on names, even if the label is empty.
-	labels := map[string]string{composeProject: oneOff.project, composeDependsOn: oneOff.labels[composeDependsOn]}
+	labels := map[string]string{
+		compose.LabelProject:   oneOff.project,
+		compose.LabelDependsOn: oneOff.labels[compose.LabelDependsOn],
+	}
 	dependencies := d.serviceGraph().dependenciesOfTask(labels, spec.DependsOn)
 	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.names[w.service()].Alias())
 }

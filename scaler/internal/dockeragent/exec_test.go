@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -57,7 +58,7 @@ func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 	testkit.Consistently(t, 300*time.Millisecond, "health checks do not count", func() bool { return !isBusyAfter(0) })
 	startCommand()
 	recorder.WaitForWorkload(t, "db", "a new command", isBusy)
-	if isBusyAfter(maxExecDuration) {
+	if isBusyAfter(compose.MaxTaskDuration) {
 		t.Error("a command counts without limit")
 	}
 }
@@ -69,15 +70,15 @@ func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
 		labels   map[string]string
 		wantBusy bool
 	}{
-		"depends_on":           {map[string]string{composeDependsOn: onDB}, true},
-		"not a function":       {map[string]string{composeDependsOn: onDB, labelFunction: "false"}, true},
+		"depends_on":           {map[string]string{compose.LabelDependsOn: onDB}, true},
+		"not a function":       {map[string]string{compose.LabelDependsOn: onDB, labelFunction: "false"}, true},
 		"the label":            {map[string]string{label: "db"}, true},
-		"a qualified name":     {map[string]string{label: "db.wiki", composeProject: "shop"}, true},
+		"a qualified name":     {map[string]string{label: "db.wiki", compose.LabelProject: "shop"}, true},
 		"no dependency":        {nil, false},
-		"another project":      {map[string]string{composeDependsOn: onDB, composeProject: "shop"}, false},
+		"another project":      {map[string]string{compose.LabelDependsOn: onDB, compose.LabelProject: "shop"}, false},
 		"another installation": {map[string]string{label: "db", labelNamespace: "staging"}, false},
-		"a clone":              {map[string]string{composeDependsOn: onDB, labelCloneOf: "app"}, false},
-		"a job run":            {map[string]string{composeDependsOn: onDB, labelRunID: "1"}, false},
+		"a clone":              {map[string]string{compose.LabelDependsOn: onDB, labelCloneOf: "app"}, false},
+		"a job run":            {map[string]string{compose.LabelDependsOn: onDB, labelRunID: "1"}, false},
 	} {
 		d := newInertDriver(t)
 		d.hasSynced = true
@@ -86,13 +87,13 @@ func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
 		isBusyAfter := func(delay time.Duration) bool {
 			return d.busyReason(d.workloadByContainer[db.ID], time.Now().Add(delay)) != ""
 		}
-		run.Config.Labels[composeOneOff] = "True"
+		run.Config.Labels[compose.LabelOneOff] = "True"
 		maps.Copy(run.Config.Labels, c.labels)
 		republishes := d.updateService(run.ID, newContainerInfo(run, nil, nil))
 		if isBusyAfter(0) != c.wantBusy || (c.wantBusy && !republishes) {
 			t.Errorf("%s: busy = %v, republishes = %v", name, isBusyAfter(0), republishes)
 		}
-		if isBusyAfter(maxExecDuration) {
+		if isBusyAfter(compose.MaxTaskDuration) {
 			t.Errorf("%s: it counts without limit", name)
 		}
 		run.State.Status = container.StateExited

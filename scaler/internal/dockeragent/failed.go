@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -35,7 +36,7 @@ func (d *Driver) failedFor(w *workload) []string {
 	g := d.serviceGraph()
 	dependents := slices.Clone(d.lenientJobs[w.functionName])
 	for name, added := range g.added {
-		if slices.Contains(added, w.functionName) && g.needsOf(name, added)[w.functionName] != needsReady {
+		if slices.Contains(added, w.functionName) && g.needsOf(name, added)[w.functionName] != compose.NeedsReady {
 			dependents = append(dependents, name)
 		}
 	}
@@ -51,9 +52,9 @@ func (d *Driver) updateLenientJobs(jobs []*jobTemplate) {
 			continue
 		}
 		g, labels := d.serviceGraph(), t.sourceContainer.Config.Labels
-		needs := g.needsOf(g.key(labels[composeProject], labels[composeService]), t.configuration.DependsOn)
+		needs := g.needsOf(g.key(labels[compose.LabelProject], labels[compose.LabelService]), t.configuration.DependsOn)
 		for _, name := range t.composeDependencies {
-			if needs[name] != needsReady {
+			if needs[name] != compose.NeedsReady {
 				lenient[name] = append(lenient[name], job.FunctionKeyPrefix+t.name)
 				slices.Sort(lenient[name])
 			}

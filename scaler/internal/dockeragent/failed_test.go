@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -47,7 +48,7 @@ func TestOnlyPlainEntriesStopWaitingForFailedDependency(t *testing.T) {
 			app.Config.Labels[function.AnnotationDependsOn] = c.label
 		}
 		between := containerOnNetwork("wiki", "between", "own")
-		between.Config.Labels[composeDependsOn] = c.between
+		between.Config.Labels[compose.LabelDependsOn] = c.between
 		delete(between.Config.Labels, labelFunction)
 		d := newInertDriver(t)
 		observe(d, app, between, databaseWithHealth(container.Unhealthy))

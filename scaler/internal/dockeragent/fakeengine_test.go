@@ -218,7 +218,7 @@ func TestEventFilterIncludesUpdatesAndRemovals(t *testing.T) {
 	})
 	d.engine.subscribeEvents(t.Context(), time.Now())
 	filters := <-received
-	for _, filter := range []string{"update", "network", "connect", "destroy", "remove"} {
+	for _, filter := range []string{"update", "network", "connect", "destroy", "remove", "extract-to-dir"} {
 		if !strings.Contains(filters, strconv.Quote(filter)) {
 			t.Errorf("%s is not in %s", filter, filters)
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -45,7 +46,7 @@ func (d *Driver) keepApartFromNamesake(ctx context.Context, info *containerInfo)
 		labels := list[i].Labels
 		other := declaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))
 		isNamesake := other != declared && strings.EqualFold(other, declared)
-		if isNamesake && labels[composeProject] == info.project && labels[labelCloneOf] == "" {
+		if isNamesake && labels[compose.LabelProject] == info.project && labels[labelCloneOf] == "" {
 			info.functionName = declared
 		}
 	}
@@ -62,7 +63,8 @@ func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
 		return
 	}
 	// After an error, the replacement's own events still report it.
-	list, _ := d.engine.listByLabels(ctx, composeProject+"="+removed.project, composeService+"="+removed.service)
+	list, _ := d.engine.listByLabels(ctx,
+		compose.LabelProject+"="+removed.Project, compose.LabelService+"="+removed.Service)
 	for i := range list {
 		d.mu.Lock()
 		isUnknown := d.services[list[i].ID] == nil && isServiceContainer(list[i].Labels)

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -60,7 +61,7 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 	if c.State.Status != container.StateCreated {
 		t.problems = append(t.problems, "its template container was started, which is not a job run: add profiles: [jobs] "+
 			"to its service, and create it with: docker compose up --no-start --force-recreate "+
-			cmp.Or(c.Config.Labels[composeService], name))
+			cmp.Or(c.Config.Labels[compose.LabelService], name))
 	}
 	return t, nil
 }
@@ -83,11 +84,11 @@ func missingImageDetail(spec *containerSpec) string {
 	detail := "its image " + cmp.Or(spec.fallbackImage, spec.options.Config.Image) +
 		" is no longer on this machine; build or pull it"
 	labels := spec.options.Config.Labels
-	if labels[composeProject] == "" || spec.fallbackImage == "" {
+	if labels[compose.LabelProject] == "" || spec.fallbackImage == "" {
 		return detail
 	}
-	return detail + ", or run in the project " + labels[composeProject] +
-		": docker compose up --no-start --force-recreate " + labels[composeService]
+	return detail + ", or run in the project " + labels[compose.LabelProject] +
+		": docker compose up --no-start --force-recreate " + labels[compose.LabelService]
 }
 
 // resourceLimits returns a container's CPU and memory limits as a job's resources. If the container has no
@@ -199,13 +200,13 @@ func (t *jobTemplate) runSpec(
 	}
 	service := t.name
 	if t.sourceContainer != nil {
-		project = t.sourceContainer.Config.Labels[composeProject]
-		service = t.sourceContainer.Config.Labels[composeService]
+		project = t.sourceContainer.Config.Labels[compose.LabelProject]
+		service = t.sourceContainer.Config.Labels[compose.LabelService]
 	}
 	if project != "" { // mark it as one-off, so that Compose does not manage it
-		config.Labels[composeProject] = project
-		config.Labels[composeService] = service
-		config.Labels[composeOneOff], config.Labels[composeNumber] = "True", strconv.Itoa(composeNumberBase)
+		config.Labels[compose.LabelProject] = project
+		config.Labels[compose.LabelService] = service
+		config.Labels[compose.LabelOneOff], config.Labels[compose.LabelNumber] = "True", strconv.Itoa(composeNumberBase)
 	}
 	return spec, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -14,7 +15,7 @@ import (
 // service returns the service of a job that has a container and still has its short name.
 func (t *jobTemplate) service() names.Service {
 	return names.Service{
-		Project:   t.sourceContainer.Config.Labels[composeProject],
+		Project:   t.sourceContainer.Config.Labels[compose.LabelProject],
 		ShortName: job.FunctionKeyPrefix + t.name,
 	}
 }
@@ -22,7 +23,7 @@ func (t *jobTemplate) service() names.Service {
 // isBeingRecreated reports whether the job's container has the temporary name that Compose uses during a replacement.
 // It then defines the job only while no other container does, so that the job and its schedules never disappear.
 func (t *jobTemplate) isBeingRecreated() bool {
-	return isTemporaryComposeName(strings.TrimPrefix(t.sourceContainer.Name, "/"))
+	return compose.Read(toComposeInspection(t.sourceContainer)).HasTemporaryName
 }
 
 // nameJobs takes all jobs that have a container, and returns them under the names that belong to their projects. Among

@@ -1,9 +1,9 @@
 package dockeragent
 
 import (
-	"strconv"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -22,18 +22,6 @@ const (
 	labelRunID        = "slimfaas.io/run" // the ID that the queue gave the job run
 	labelJobName      = "slimfaas.io/job" // name of the job
 	labelDeadline     = "slimfaas.io/active-deadline-seconds"
-
-	composeProject   = "com.docker.compose.project"
-	composeService   = "com.docker.compose.service"
-	composeNumber    = "com.docker.compose.container-number"
-	composeOneOff    = "com.docker.compose.oneoff"
-	composeDependsOn = "com.docker.compose.depends_on" // Compose v2: db:service_healthy:false,…
-	composeReplaces  = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another
-
-	composeVersion     = "com.docker.compose.version"
-	composeWorkingDir  = "com.docker.compose.project.working_dir"
-	composeConfigFiles = "com.docker.compose.project.config_files"
-	composeEnvFiles    = "com.docker.compose.project.environment_file"
 )
 
 // isFunction reports whether the labels declare a function. It accepts the same spellings of true as SlimFaas
@@ -47,21 +35,10 @@ func functionName(labels map[string]string, containerName string) string {
 }
 
 func declaredName(labels map[string]string, containerName string) string {
-	for _, label := range []string{labelCloneOf, labelApp, composeService} {
+	for _, label := range []string{labelCloneOf, labelApp, compose.LabelService} {
 		if name := strings.TrimSpace(labels[label]); name != "" {
 			return name
 		}
 	}
 	return containerName
-}
-
-// isTemporaryComposeName reports whether name is a temporary one, with a prefix of twelve hexadecimal digits.
-// Compose gives such a name to the old or the new container while it recreates a service.
-func isTemporaryComposeName(name string) bool {
-	prefix, regularName, found := strings.Cut(name, "_")
-	if !found || regularName == "" || len(prefix) != 12 {
-		return false
-	}
-	_, err := strconv.ParseUint(prefix, 16, 64)
-	return err == nil
 }

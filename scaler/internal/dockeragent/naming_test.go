@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -16,7 +17,7 @@ func addSleepingService(d *Driver, project, service string, labelPairs ...string
 	info := exitedContainer(project + "-" + service)
 	info.project = project
 	info.functionName = service
-	info.labels[composeService] = service
+	info.labels[compose.LabelService] = service
 	for i := 0; i < len(labelPairs); i += 2 {
 		info.labels[labelPairs[i]] = labelPairs[i+1]
 	}
@@ -28,7 +29,7 @@ func TestDependenciesPreferTheSameProject(t *testing.T) {
 	d := newInertDriver(t)
 	d.hasSynced = true
 	addSleepingService(d, "wiki", "db")
-	addSleepingService(d, "photos", "implicit", composeDependsOn, "db:service_started:false,cache:service_started")
+	addSleepingService(d, "photos", "implicit", compose.LabelDependsOn, "db:service_started:false,cache:service_started")
 	addSleepingService(d, "photos", "explicit", function.AnnotationDependsOn, `"db, db.wiki"`)
 	addSleepingService(d, "blog", "foreign", function.AnnotationDependsOn, "db")
 	addSleepingService(d, "photos", "db", function.AnnotationDependsOn, "db")
@@ -51,7 +52,7 @@ func TestFunctionThatVanishesWhileAgentIsDownKeepsItsName(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, project := range projects {
-			addSleepingService(d, project, "app", composeWorkingDir, "/my apps", composeConfigFiles, "/my apps/a.yml,/b.yml")
+			addSleepingService(d, project, "app", compose.LabelWorkingDir, "/my apps", compose.LabelConfigFiles, "/my apps/a.yml,/b.yml")
 		}
 		d.nameInitialWorkloads()
 		d.saveNames()
@@ -168,7 +169,7 @@ func TestUpgradeTellsStoppedDuplicateFromSleepingOwner(t *testing.T) {
 		d.previousAgent = previousAgent{startedAt: ago(test.agentStarted), savedAt: ago(test.saved)}
 		d.savedStartTimes = map[string]time.Time{"older-app": {}, "newer-app": {}}
 		addSleepingService(d, "older", "app")
-		addSleepingService(d, "newer", "app", composeReplaces, test.replaces)
+		addSleepingService(d, "newer", "app", compose.LabelReplaces, test.replaces)
 		older := d.workloadByContainer["older-app"].primaryContainer()
 		older.createdAt = ago(100)
 		older.state.Status = plan.Running

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -138,7 +139,7 @@ func (p previousAgent) mayHaveMissedStop(info *containerInfo) bool {
 	}
 	// Sleep does not change the state file, so the agent may have run for much longer. That matters only for a recreated
 	// container, since no other can be newer than its duplicate and still have the name.
-	return info.labels[composeReplaces] == "" || time.Since(info.state.ExitedAt) < upgradeWindow
+	return info.labels[compose.LabelReplaces] == "" || time.Since(info.state.ExitedAt) < upgradeWindow
 }
 
 // looksPutToSleep reports whether a container is paused as its labels ask, or has exited after since without a crash.

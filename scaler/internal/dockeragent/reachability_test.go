@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -20,8 +21,9 @@ func containerOnNetwork(project, service, networkName string) *container.Inspect
 	c := runningContainerFixture()
 	c.ID = project + "-" + service
 	c.Name = "/" + c.ID
-	c.Config.Labels[composeProject] = project
-	c.Config.Labels[composeService] = service
+	c.Config.Labels[compose.LabelProject] = project
+	c.Config.Labels[compose.LabelService] = service
+	c.Config.Labels[compose.LabelOneOff] = "False"
 	c.NetworkSettings.Networks = map[string]*network.EndpointSettings{
 		networkName: {IPAddress: netip.MustParseAddr("10.1.0.5"), Aliases: []string{service}},
 	}
@@ -33,7 +35,7 @@ func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
 	type project struct{ db, app, worker *container.InspectResponse }
 	for want, edit := range map[string]func(project){
 		"":                          func(project) {},
-		"no function depends on it": func(p project) { delete(p.app.Config.Labels, composeDependsOn) },
+		"no function depends on it": func(p project) { delete(p.app.Config.Labels, compose.LabelDependsOn) },
 		"the host's network":        func(p project) { p.db.HostConfig.NetworkMode = "host" },
 		"running service worker":    func(p project) { p.worker.State.Status = container.StateRunning },
 		"publishes a port": func(p project) {
@@ -44,8 +46,8 @@ func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
 			containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "app", "proxy"),
 			containerOnNetwork("wiki", "worker", "own"),
 		}
-		p.app.Config.Labels[composeDependsOn] = "db:service_started:false"
-		p.worker.Config.Labels[composeDependsOn] = "db:service_started:false"
+		p.app.Config.Labels[compose.LabelDependsOn] = "db:service_started:false"
+		p.worker.Config.Labels[compose.LabelDependsOn] = "db:service_started:false"
 		p.worker.State.Status = container.StateExited
 		delete(p.worker.Config.Labels, labelFunction)
 		edit(p)

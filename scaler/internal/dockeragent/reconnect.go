@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -139,7 +140,7 @@ func (info *containerInfo) missingNetworkProblem(name string) string {
 	if info.project != "" && strings.HasPrefix(name, info.project+"_") {
 		return problem + "run in the project " + info.project + " (with -d --force-recreate instead of --no-start if it " +
 			"has inline configs, secrets or post_start, which --no-start can leave out): docker compose up --no-start " +
-			info.labels[composeService]
+			info.labels[compose.LabelService]
 	}
 	command := "docker network create " + name
 	if fixed := info.inspected.NetworkSettings.Networks[name].IPAMConfig; fixed != nil && fixed.IPv4Address.IsValid() {
@@ -152,7 +153,7 @@ func (info *containerInfo) recreateAdvice() string {
 	if info.project == "" {
 		return "create the container " + info.state.Name + " again"
 	}
-	return "run in the project " + info.project + ": docker compose up -d --force-recreate " + info.labels[composeService]
+	return "run in the project " + info.project + ": docker compose up -d --force-recreate " + info.compose.Service
 }
 
 var networkNotFoundPattern = regexp.MustCompile(`network (\S+) not found`)

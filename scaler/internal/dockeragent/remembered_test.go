@@ -1,12 +1,19 @@
 package dockeragent
 
 import (
+	"bytes"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -15,9 +22,9 @@ func appContainer(generation int, dependsOn string, isReplacement bool) *contain
 	c := containerOnNetwork("wiki", "app", "proxy")
 	c.ID += strings.Repeat("+", generation)
 	c.Created = time.Unix(1e9+int64(generation), 0).Format(time.RFC3339)
-	c.Config.Labels[composeDependsOn] = dependsOn
+	c.Config.Labels[compose.LabelDependsOn] = dependsOn
 	if isReplacement {
-		c.Config.Labels[composeReplaces] = "app-1"
+		c.Config.Labels[compose.LabelReplaces] = "app-1"
 	}
 	return c
 }
@@ -81,11 +88,13 @@ func TestRemovedServiceLeavesStateFile(t *testing.T) {
 	d := newInertDriver(t)
 	app := appContainer(0, "db:service_started:false", false)
 	observe(d, app)
-	if saved := d.dependsOnToSave(); saved["wiki/app"] == "" {
+	d.saveState(time.Now())
+	if saved := d.deployments.Memory().DependsOn; saved[compose.KeyOf(app.Config.Labels)] == "" {
 		t.Errorf("with a container: %v", saved)
 	}
 	observeRemoval(d, app)
-	if saved := d.dependsOnToSave(); len(saved) > 0 {
+	d.saveState(time.Now())
+	if saved := d.deployments.Memory().DependsOn; len(saved) > 0 {
 		t.Errorf("without a container: %v", saved)
 	}
 }
@@ -149,7 +158,7 @@ func TestRememberedEntryGivesWayToReversedOne(t *testing.T) {
 	t.Parallel()
 	old := appContainer(0, "db"+awaitsStart+",worker"+awaitsStart, false)
 	worker := containerOnNetwork("wiki", "worker", "own")
-	worker.Config.Labels[composeDependsOn] = "app" + awaitsStart
+	worker.Config.Labels[compose.LabelDependsOn] = "app" + awaitsStart
 	d := newInertDriver(t)
 	observe(d, containerOnNetwork("wiki", "db", "own"), old, appContainer(1, "db"+awaitsStart, true), worker)
 	observeRemoval(d, old)
@@ -166,7 +175,43 @@ func TestStateFileOfEarlierReleaseOpensWhole(t *testing.T) {
 	if causes, startTimes := d.loadState(); len(causes) != 1 || len(startTimes) != 1 {
 		t.Errorf("loadState() = %v, %v, want one server", causes, startTimes)
 	}
-	if got, want := d.dependsOnToSave()["p/web"], "migrate"+awaitsCompletion; got != want {
+	got := d.deployments.Memory().DependsOn[compose.Key{Project: "p", Service: "web"}]
+	if want := "migrate" + awaitsCompletion; got != want {
 		t.Errorf("depends_on of p/web = %q, want %q", got, want)
+	}
+}
+
+// The agent of 14738631 wrote this directory on a real engine, with every field of stopped.json.
+func TestStateDirectoryOfLastReleaseOpensWhole(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/state-14738631")); err != nil {
+		t.Fatal(err)
+	}
+	d := must[*Driver](t)(New(Options{
+		Host:     "unix://" + dir + "/no-engine",
+		StateDir: dir,
+		Log:      slog.New(slog.DiscardHandler),
+	}))
+	causes, startTimes := d.loadState()
+	loaded := savedState{
+		ServerStartTimes: startTimes,
+		Memory:           d.deployments.Memory(),
+		FormerNames:      d.renames.formerNames(),
+	}
+	for id, cause := range causes {
+		if cause == plan.CauseStoppedByUser {
+			loaded.StoppedByUser = append(loaded.StoppedByUser, id)
+		}
+		if cause == plan.CauseCompleted {
+			loaded.Finished = append(loaded.Finished, id)
+		}
+	}
+	want := must[[]byte](t)(os.ReadFile(filepath.Join(dir, stateFileName)))
+	if got := must[[]byte](t)(json.Marshal(loaded)); !bytes.Equal(got, want) {
+		t.Errorf("loaded state = %s, want %s", got, want)
+	}
+	if len(d.names) != 4 {
+		t.Errorf("loaded names = %v, want 4", d.names)
 	}
 }

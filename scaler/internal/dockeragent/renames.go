@@ -3,6 +3,7 @@ package dockeragent
 import (
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -30,7 +31,7 @@ func (r renames) record(now time.Time, before, after *containerInfo) {
 func (r renames) holdFor(info *containerInfo) (hold plan.Hold) {
 	for id, renamed := range r {
 		isReplacement := info.state.Status == plan.Created && info.state.Name == renamed.formerName
-		until := renamed.at.Add(deployGracePeriod)
+		until := renamed.at.Add(compose.GracePeriod)
 		if (id == info.state.ID || isReplacement) && until.After(hold.Until) {
 			hold = plan.Hold{
 				Until:  until,
@@ -41,15 +42,10 @@ func (r renames) holdFor(info *containerInfo) (hold plan.Hold) {
 	return hold
 }
 
-// formerNamesToSave returns the former names by container ID, and forgets those of containers that are gone. The caller
-// holds d.mu.
-func (d *Driver) formerNamesToSave() map[string]string {
+// formerNames returns the former names by container ID.
+func (r renames) formerNames() map[string]string {
 	formerNames := map[string]string{}
-	for id, renamed := range d.renames {
-		if d.hasSynced && d.workloadByContainer[id] == nil {
-			delete(d.renames, id)
-			continue
-		}
+	for id, renamed := range r {
 		formerNames[id] = renamed.formerName
 	}
 	return formerNames

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -260,7 +261,7 @@ func (r *runManager) syncAll(ctx context.Context) error {
 					State: wire.LocalRunPending,
 				}))
 			}
-		case job.IsJob(labels) && labels[composeOneOff] != "True":
+		case job.IsJob(labels) && labels[compose.LabelOneOff] != "True":
 			templateIDs = append(templateIDs, containers[i].ID)
 		}
 	}
@@ -317,7 +318,7 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 				ignore(listed.Labels, listedName(listed), problems[0])
 			}
 		}
-		if c == nil {
+		if c == nil || compose.Read(toComposeInspection(c)).Kind == compose.Hook {
 			continue
 		}
 		image, err := r.engine.inspectImageOr(ctx, c.Image, c.Config.Image)
@@ -332,7 +333,7 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 			continue
 		}
 		t.problems = append(t.problems, problems...)
-		if labelled := t.configuration.DependsOn; len(labelled) > 0 || c.Config.Labels[composeProject] != "" {
+		if labelled := t.configuration.DependsOn; len(labelled) > 0 || c.Config.Labels[compose.LabelProject] != "" {
 			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels, labelled)
 			t.composeDependencies = t.configuration.DependsOn[len(labelled):]
 		}

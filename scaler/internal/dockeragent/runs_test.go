@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -366,14 +367,14 @@ func (env *engineEnv) waitExited(name string) {
 func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	env := newEngineEnv(t)
 	serviceLabels := func(service string, extraLabels map[string]string) map[string]string {
-		labels := map[string]string{composeProject: "shop-" + env.namespace, composeService: service}
+		labels := map[string]string{compose.LabelProject: "shop-" + env.namespace, compose.LabelService: service}
 		maps.Copy(labels, extraLabels)
 		return labels
 	}
 	env.createFunction("library", serviceLabels("books", nil), nil)
 	jobLabels := map[string]string{
 		labelFunction: "", job.AnnotationJob: "true",
-		composeDependsOn: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
+		compose.LabelDependsOn: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
 	}
 	env.createFunction("report", serviceLabels("report", jobLabels), nil)
 	jobLabels[job.AnnotationDependsOn] = "another"

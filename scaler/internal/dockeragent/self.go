@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
 
 // containerIDPattern finds the ID of this process's own container in /proc/self/mountinfo, in the path where
@@ -37,7 +39,7 @@ func (d *Driver) discoverSelf(ctx context.Context) error {
 	}
 	d.socket.recordConnected(resolverID, ownContainer != nil && restartsAfterFailure(ownContainer))
 	if ownContainer != nil {
-		project = ownContainer.Config.Labels[composeProject]
+		project = ownContainer.Config.Labels[compose.LabelProject]
 		id = ownContainer.ID
 		if len(networks) == 0 {
 			networks = slices.Sorted(maps.Keys(ownContainer.NetworkSettings.Networks))

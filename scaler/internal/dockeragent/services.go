@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"reflect"
@@ -9,67 +10,53 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+	"golang.org/x/sys/unix"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 // serviceContainer is a container of any Compose service, function or not. The agent tracks them to know who connects
 // to a function directly, and which DNS names projects share.
 type serviceContainer struct {
-	name, project, service string
-	state                  container.ContainerState
-	createdAt              time.Time
-	isReplacement          bool // Compose created it to replace another container
-	isFromCompose1         bool
-	dependsOnLabel         string
-	// isDirectClient means that it uses its dependencies without waking them, unlike functions, jobs and SlimFaas.
-	isDirectClient bool
-	aliases        map[string][]string // by network
-	// oneOff is set, instead of dependsOnLabel and aliases, for a container of `docker compose run`.
+	compose.Container
+	name       string
+	state      container.ContainerState
+	stopSignal unix.Signal
+	aliases    map[string][]string // by network
+	// oneOff is set, instead of aliases, for a container of `docker compose run`.
 	oneOff       *containerInfo
-	progress     deployProgress
 	isOnlyListed bool // see containerInfo
 }
 
-func (s *serviceContainer) key() workloadKey { return workloadKey{s.project, s.service} }
-
 // isServiceContainer reports whether Compose created the container. Clones and job runs only imitate its labels.
 func isServiceContainer(labels map[string]string) bool {
-	return labels[composeService] != "" && labels[labelCloneOf] == "" && labels[labelRunID] == ""
+	return labels[compose.LabelService] != "" && labels[labelCloneOf] == "" && labels[labelRunID] == ""
 }
 
 func newServiceContainer(info *containerInfo) *serviceContainer {
 	s := &serviceContainer{
-		name:          info.state.Name,
-		project:       info.project,
-		service:       info.labels[composeService],
-		state:         info.inspected.State.Status,
-		aliases:       map[string][]string{},
-		createdAt:     info.createdAt,
-		isReplacement: info.labels[composeReplaces] != "",
+		Container:    info.compose,
+		name:         info.state.Name,
+		state:        info.inspected.State.Status,
+		stopSignal:   cmp.Or(signalNumber(info.inspected.Config.StopSignal), unix.SIGTERM),
+		aliases:      map[string][]string{},
+		isOnlyListed: info.isOnlyListed,
 	}
-	s.isOnlyListed = info.isOnlyListed
-	s.isFromCompose1 = info.state.IsFromCompose1
-	if info.labels[composeOneOff] == "True" {
+	if s.Kind == compose.OneOff {
 		s.oneOff = info
 		return s
 	}
 	for name, endpoint := range info.inspected.NetworkSettings.Networks {
 		s.aliases[name] = slices.Sorted(slices.Values(endpoint.Aliases))
 	}
-	if function.IsSlimFaasImage(info.image) { // it may list all functions, which do not need each other
-		return s
-	}
-	s.dependsOnLabel = info.labels[composeDependsOn]
-	s.isDirectClient = !isFunction(info.labels) && !job.IsJob(info.labels)
 	return s
 }
 
 // servicesToInspect returns the containers of Compose services that are new, changed or gone. After a reconnect,
 // events may have been lost, so it returns all.
 func (d *Driver) servicesToInspect(ctx context.Context, isFirstSyncOfConnection bool) (ids []string, err error) {
-	list, err := d.engine.listByLabels(ctx, composeService)
+	list, err := d.engine.listByLabels(ctx, compose.LabelService)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +78,7 @@ func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
 	if s.oneOff != nil {
 		return s.state == listed.State
 	}
-	return s.state == listed.State && !s.progress.isStarting && listed.NetworkSettings != nil &&
+	return s.state == listed.State && !s.AwaitsHealth && listed.NetworkSettings != nil &&
 		maps.EqualFunc(s.aliases, listed.NetworkSettings.Networks,
 			func([]string, *network.EndpointSettings) bool { return true })
 }
@@ -107,20 +94,19 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	delete(d.services, id)
 	if info != nil && isServiceContainer(info.labels) {
 		d.services[id] = newServiceContainer(info)
-		d.services[id].progress = before.progress.updated(now, info, d.hasSynced)
-		if s := d.services[id]; before.service == "" && d.hasSynced && s.oneOff == nil {
-			s.progress.isBeingDeployed = d.hasSibling(s)
-		}
 		after = *d.services[id]
 	}
-	d.deployHistory.record(now, &before, &after)
-	// The failure of a one-shot service, and its next run, change the warnings of the functions that wait for it.
-	if before.progress.deployState != after.progress.deployState {
-		affectsFunctions = d.hasSynced && d.dependsOn.isOneShot(after.key())
+	switch {
+	case after.Service == "":
+		d.deployments.Remove(now, id)
+	case d.hasSynced:
+		d.deployments.Observe(now, after.Container)
+	default:
+		d.deployments.Discover(now, after.Container)
 	}
-	if before.service != after.service && d.hasSynced { // the container is new or gone
-		hasChanged := d.updateDependsOn()
-		if hasChanged || !d.dependsOn[before.key()].isEmpty() || !d.dependsOn[after.key()].isEmpty() {
+	if before.Service != after.Service && d.hasSynced { // the container is new or gone
+		hasChanged := d.deployments.UpdateDependsOn()
+		if hasChanged || !d.deployments.DependsOn(cmp.Or(before.Key, after.Key)).IsEmpty() {
 			d.cachedGraph = nil
 			affectsFunctions = true
 		}
@@ -137,10 +123,10 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 
 // directDependencies returns the services that s uses without waking them. The caller holds d.mu.
 func (d *Driver) directDependencies(s *serviceContainer) []string {
-	if !s.isDirectClient {
+	if !s.IsDirectClient {
 		return nil
 	}
-	return servicesOf(d.dependsOn[s.key()].entries())
+	return compose.ServicesOf(d.deployments.DependsOn(s.Key).Entries())
 }
 
 // dependentServices returns the services that name w in depends_on and are not functions. The caller holds d.mu.
@@ -148,9 +134,9 @@ func (d *Driver) dependentServices(w *workload, onlyRunning bool) (names []strin
 	primary := w.primaryContainer()
 	for _, s := range d.services {
 		isRunning := s.state == container.StateRunning || s.state == container.StateRestarting
-		if s.project == w.project && (isRunning || !onlyRunning) &&
-			slices.Contains(d.directDependencies(s), primary.labels[composeService]) {
-			names = append(names, s.service)
+		if s.Project == w.project && (isRunning || !onlyRunning) &&
+			slices.Contains(d.directDependencies(s), primary.labels[compose.LabelService]) {
+			names = append(names, s.Service)
 		}
 	}
 	slices.Sort(names)
@@ -165,7 +151,7 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	for _, service := range d.dependentServices(w, false) {
-		if graph := d.serviceGraph(); !graph.services[graph.key(w.project, service)].IsOneShot {
+		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) {
 			warnings = append(warnings, function.DependentServiceWarning(service))
 		}
 	}

@@ -6,18 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
 const (
 	// stateFileName is the file with state of functions that cannot be recovered from Docker: why
-	// their containers are stopped, and what the containers that they replaced depended on.
+	// their containers are stopped, and what earlier deployments have shown.
 	stateFileName = "stopped.json"
 	// saveInterval is how often changed state is written.
 	saveInterval = 5 * time.Second
@@ -31,15 +33,13 @@ const (
 // from which the next process tells whether the user has started it in the meantime. Its JSON key, "lives",
 // is kept so that existing files can be read.
 //
-// DependsOn holds Compose's depends_on labels by "project/service", and FailedOneShots when such a service failed whose
-// container is gone. FormerNames is by container ID.
+// FormerNames is by container ID.
 type savedState struct {
 	StoppedByUser    []string             `json:"stoppedByUser"`
 	Finished         []string             `json:"finished"`
 	ServerStartTimes map[string]time.Time `json:"lives"`
-	DependsOn        map[string]string    `json:"dependsOn,omitempty"`
-	FailedOneShots   map[string]time.Time `json:"failedOneShots,omitempty"`
-	FormerNames      map[string]string    `json:"formerNames,omitempty"`
+	compose.Memory
+	FormerNames map[string]string `json:"formerNames,omitempty"`
 }
 
 // loadState reads the stop causes and the servers' start times, by container ID, from the state file. Both
@@ -62,10 +62,7 @@ func (d *Driver) loadState() (causes map[string]plan.StopCause, startTimes map[s
 			"err", err)
 	}
 	d.savedState = []byte{} // the next save rewrites the file, even if nothing is left of its content
-	d.restoreDependsOn(state.DependsOn)
-	for key, failedAt := range state.FailedOneShots {
-		d.deployHistory.failedAt[parseWorkloadKey(key)] = failedAt
-	}
+	d.deployments = compose.NewTracker(state.Memory)
 	for id, formerName := range state.FormerNames {
 		d.renames[id] = rename{formerName: formerName}
 	}
@@ -108,17 +105,20 @@ func (d *Driver) saveState(userStopCutoff time.Time) {
 			}
 		})
 	}
+	if d.hasSynced {
+		d.deployments.Prune(time.Now())
+		maps.DeleteFunc(d.renames, func(id string, _ rename) bool { return d.workloadByContainer[id] == nil })
+	}
 	state := savedState{
 		StoppedByUser:    idsWithCause(plan.CauseStoppedByUser),
 		Finished:         idsWithCause(plan.CauseCompleted),
 		ServerStartTimes: startTimes,
-		DependsOn:        d.dependsOnToSave(),
-		FailedOneShots:   d.failuresToSave(),
-		FormerNames:      d.formerNamesToSave(),
+		Memory:           d.deployments.Memory(),
+		FormerNames:      d.renames.formerNames(),
 	}
 	previous := d.savedState
 	d.mu.Unlock()
-	isEmpty := len(causes)+len(state.DependsOn)+len(state.FailedOneShots)+len(state.FormerNames) == 0
+	isEmpty := len(causes)+len(state.FormerNames) == 0 && state.Memory.IsEmpty()
 	if d.opts.StateDir == "" || (isEmpty && previous == nil) {
 		return
 	}

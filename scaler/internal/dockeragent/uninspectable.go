@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
 
 // findListed returns the listing of a container that has one of the labels, or nil if there is none. An error means
@@ -39,7 +41,7 @@ func inspectProblem(name string, err error) string {
 // describeUninspectable returns what the listing shows of a container whose inspection has failed with inspectErr. It
 // returns nil if the container is gone, and an error if the engine does not respond.
 func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectErr error) (*containerInfo, error) {
-	listed, err := d.engine.findListed(ctx, id, labelFunction, composeService)
+	listed, err := d.engine.findListed(ctx, id, labelFunction, compose.LabelService)
 	if listed == nil {
 		return nil, err
 	}
@@ -96,7 +98,7 @@ func (d *Driver) recordInspectProblem(id string, info *containerInfo) (isUsable,
 func (d *Driver) inspectWarnings(w *workload) (warnings []string) {
 	for id, problem := range d.inspectProblems {
 		owner, service := d.workloadByContainer[id], d.services[id]
-		isNeighbor := owner == nil && service != nil && service.project == w.project
+		isNeighbor := owner == nil && service != nil && service.Project == w.project
 		if (owner == w || isNeighbor) && !slices.Contains(w.problems(), problem) {
 			warnings = append(warnings, problem)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
@@ -63,7 +64,7 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 	}
 	labels := []string{labelImageTitle + "=" + slimfaasImageTitle}
 	if project != "" {
-		labels = append(labels, composeProject+"="+project)
+		labels = append(labels, compose.LabelProject+"="+project)
 	}
 	containers, err := d.engine.listByLabels(ctx, labels...)
 	if err != nil {
@@ -74,9 +75,9 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 		c := &containers[i]
 		// Podman reports the command without the entry point, so match the service name as well.
 		program, _, _ := strings.Cut(c.Command, " ")
-		service, _, _ := strings.Cut(c.Labels[composeService], "-")
+		service, _, _ := strings.Cut(c.Labels[compose.LabelService], "-")
 		isSlimFaas := slices.Contains(slimfaasEntryPoints, program) || slices.Contains(slimfaasEntryPoints, "/"+service)
-		if isSlimFaas && c.ID != ownID && c.State == container.StateRunning && c.Labels[composeProject] == project {
+		if isSlimFaas && c.ID != ownID && c.State == container.StateRunning && c.Labels[compose.LabelProject] == project {
 			ids = append(ids, c.ID)
 		}
 	}

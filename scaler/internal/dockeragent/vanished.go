@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -73,11 +74,11 @@ func (info *containerInfo) recreateRemedy() string {
 		return "repeat the `docker run` that created " + info.state.Name + " from " + info.image
 	}
 	command := "docker compose -p " + shellQuote(info.project)
-	dir := info.labels[composeWorkingDir]
+	dir := info.labels[compose.LabelWorkingDir]
 	if dir != "" {
 		command = "cd " + shellQuote(dir) + " && " + command
 	}
-	for _, option := range [][2]string{{"-f", composeConfigFiles}, {"--env-file", composeEnvFiles}} {
+	for _, option := range [][2]string{{"-f", compose.LabelConfigFiles}, {"--env-file", compose.LabelEnvFiles}} {
 		for file := range strings.SplitSeq(info.labels[option[1]], ",") {
 			if path.Dir(file) == dir {
 				file = path.Base(file)
@@ -87,7 +88,7 @@ func (info *containerInfo) recreateRemedy() string {
 			}
 		}
 	}
-	return "run `" + command + " up -d " + shellQuote(info.labels[composeService]) + "`"
+	return "run `" + command + " up -d " + shellQuote(info.labels[compose.LabelService]) + "`"
 }
 
 var plainShellWord = regexp.MustCompile(`^[\w./-]+$`)

@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"golang.org/x/sys/unix"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -98,6 +99,7 @@ func followWithReconnect(
 func (d *Driver) handleDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.deployments.RecordDisconnect()
 	if d.engineUnreachable {
 		return
 	}
@@ -181,6 +183,9 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	if !d.needsRefresh(id, &e) {
 		return
 	}
+	if e.Type == events.ContainerEventType && isServiceContainer(e.Actor.Attributes) {
+		d.deployments.RecordEvent(time.Now(), toComposeEvent(&e, d.services[id]))
+	}
 	if w := d.workloadByContainer[id]; w != nil {
 		switch e.Action { // the others only trigger a refresh
 		case events.ActionKill:
@@ -204,7 +209,7 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 func (d *Driver) needsRefresh(id string, e *events.Message) bool {
 	if e.Type != events.NetworkEventType {
 		isHealthEvent := strings.HasPrefix(string(e.Action), string(events.ActionHealthStatus))
-		if known := d.services[id]; isHealthEvent && known != nil && !known.progress.isStarting {
+		if known := d.services[id]; isHealthEvent && known != nil && !known.AwaitsHealth {
 			return isContainerEventWithLabel(e, labelFunction) // Podman reports every check
 		}
 		return isContainerEventWithLabel(e, labelFunction) || isServiceContainer(e.Actor.Attributes)
@@ -314,7 +319,7 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 		}
 	}
 	if s := cmp.Or(d.services[id], previousService); s != nil && d.hasSynced {
-		d.reconcileDeployment(s)
+		d.reconcileDeployment(s.Key)
 	}
 	if d.hasSynced && (affectsFunctions || previousWorkload != d.workloadByContainer[id]) {
 		d.republishAll()
@@ -378,9 +383,6 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		return
 	}
 	if !info.state.IsClone {
-		if previousReplicas == 0 && w.planner.DesiredReplicas() > 0 {
-			w.startedByUserAt = time.Now()
-		}
 		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
 			old == nil || old.state.StartedAt.IsZero())
 	}
@@ -394,13 +396,13 @@ func (info *containerInfo) workloadKey() workloadKey {
 	return workloadKey{info.project, info.functionName}
 }
 
-// isManagedFunction reports whether a container is a function of this installation. One-off containers from
+// isManagedFunction reports whether a container is a function of this installation. Hooks and the containers of
 // `compose run` inherit their service's labels, but are not functions. Clones, the extra replicas that this
 // process creates, are functions, although they are also marked as one-off.
 func (d *Driver) isManagedFunction(info *containerInfo) bool {
-	isOneOff := info.labels[composeOneOff] == "True" && !info.state.IsClone
+	isOneOff := info.compose.Kind == compose.OneOff && !info.state.IsClone
 	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff &&
-		info.labels[labelDotnetTemplate] == ""
+		info.compose.Kind != compose.Hook && info.labels[labelDotnetTemplate] == ""
 }
 
 // syncAll lists all function containers and refreshes those that may have changed.
@@ -449,7 +451,8 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 		return nil
 	}
 	if !d.hasSynced {
-		d.updateDependsOn()
+		d.deployments.UpdateDependsOn()
+		d.cachedGraph = nil
 		for _, w := range d.workloads {
 			if d.isNewlyStarted(w) { // `compose up` started it before or together with this process
 				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)

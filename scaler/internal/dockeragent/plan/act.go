@@ -58,7 +58,7 @@ func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time
 		pending := f.pendingClones[number]
 		hold := f.cloneHold()
 		switch dueAt := laterTime(pending.nextActionAt, hold.Until); {
-		case pending.actionInProgress, hold.HasFailed:
+		case pending.actionInProgress, hold.IsIndefinite:
 		case now.Before(dueAt):
 			nextCallAt = earlierDeadline(nextCallAt, dueAt)
 		default:
@@ -122,7 +122,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 	case ctr.shouldRun && ctr.Status == Paused:
 		return Unpause, ctr.nextActionAt, true
 	case ctr.shouldRun && !ctr.isUp():
-		return Start, laterTime(ctr.nextActionAt, f.leftToDeployerUntil(ctr)), !ctr.hold.HasFailed
+		return Start, laterTime(ctr.nextActionAt, f.leftToDeployerUntil(ctr)), !ctr.hold.IsIndefinite
 	case ctr.shouldRun:
 		return 0, dueAt, false
 	case ctr.IsClone && !ctr.isUp():

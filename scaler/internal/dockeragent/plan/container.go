@@ -66,6 +66,17 @@ type Container struct {
 	NeedsGracePeriod bool
 }
 
+// IsBetterPrimary reports whether c rather than other should configure the function, and be copied for its clones.
+func (c *Container) IsBetterPrimary(other *Container) bool {
+	if c.IsBeingRecreated != other.IsBeingRecreated {
+		return !c.IsBeingRecreated
+	}
+	if c.ReplicaNumber != other.ReplicaNumber {
+		return c.ReplicaNumber < other.ReplicaNumber
+	}
+	return c.CreatedAt.After(other.CreatedAt)
+}
+
 // isUp reports whether the container is running or about to be restarted by the engine.
 func (c *Container) isUp() bool      { return c.Status == Running || c.Status == Restarting }
 func (c *Container) hasExited() bool { return c.Status == Exited }

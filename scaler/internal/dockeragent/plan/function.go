@@ -453,7 +453,7 @@ type Replica struct {
 	PauseCount int
 	Phase      Phase
 	// KeepsFailing means that it has crashed, or the engine could not start it, more than once in a row, or that its
-	// deployment has failed.
+	// deployment has failed or stalled.
 	KeepsFailing bool
 	// Condition says why it is not running.
 	function.Condition
@@ -465,7 +465,7 @@ func (f *Function) Replicas() []Replica {
 	isReplica := func(ctr *trackedContainer) bool { return ctr.shouldRun || ctr.isUp() || ctr.mustStopFrozen() }
 	for _, ctr := range f.sortedContainers(isReplica) {
 		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauseCount}
-		r.KeepsFailing = ctr.failedStarts > 1 || ctr.failureCount > 1 || ctr.hold.HasFailed
+		r.KeepsFailing = ctr.failedStarts > 1 || ctr.failureCount > 1 || ctr.hold.HasFailed || ctr.hold.IsStalled
 		switch {
 		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) &&
 			!ctr.isStopping():

@@ -10,15 +10,36 @@ import (
 // zero value allows a start.
 type Hold struct {
 	Until time.Time
-	// HasFailed means that the deployment has failed, so the container stays stopped regardless of Until.
+	// IsIndefinite means that the container stays stopped even after Until, when the tool seems to have ended.
+	IsIndefinite bool
+	// IsStalled means that an indefinite hold has outlasted Until. As after a failed start, the function's exclusive
+	// group and its lenient dependents then stop waiting for it.
+	IsStalled bool
+	// HasFailed means that the hold is indefinite because the deployment has failed.
 	HasFailed bool
 	Reason    string // for users
+}
+
+// LongestHold returns the hold that ends last, or the zero Hold if all have ended.
+func LongestHold(now time.Time, holds ...Hold) (longest Hold) {
+	for _, hold := range holds {
+		if hold.IsIndefinite {
+			return hold
+		}
+		if now.Before(hold.Until) && hold.Until.After(longest.Until) {
+			longest = hold
+		}
+	}
+	return longest
 }
 
 // describe says why a wanted replica with this hold does not run.
 func (h Hold) describe() (Phase, function.Condition) {
 	if h.HasFailed {
 		return Waiting, function.Condition{Cause: function.CauseCannotRun, Detail: h.Reason}
+	}
+	if h.IsStalled {
+		return Waiting, function.Condition{Cause: function.CauseOther, Detail: h.Reason}
 	}
 	return Held, function.Condition{Cause: function.CauseOther, Detail: h.Reason}
 }
@@ -32,10 +53,14 @@ func (f *Function) SetHold(id string, hold Hold) {
 
 // cloneHold returns the hold of the original that new clones would copy. They must not run its version before it may.
 func (f *Function) cloneHold() Hold {
+	var primary *trackedContainer
 	for _, ctr := range f.originals() {
-		if f.successorOf(ctr) == nil {
-			return ctr.hold
+		if primary == nil || ctr.IsBetterPrimary(&primary.Container) {
+			primary = ctr
 		}
 	}
-	return Hold{}
+	if primary == nil {
+		return Hold{}
+	}
+	return primary.hold
 }

@@ -35,7 +35,7 @@ func TestHoldDelaysOriginalAndItsClones(t *testing.T) {
 func TestFailedDeploymentStartsNothing(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).create("a", "a")
-	sim.function.SetHold("a", Hold{HasFailed: true, Reason: "it has failed"})
+	sim.function.SetHold("a", Hold{IsIndefinite: true, HasFailed: true, Reason: "it has failed"})
 	sim.scale(2).advance(24 * time.Hour).expectReplicasAndActions(2)
 	if r := sim.function.Replicas()[0]; !r.KeepsFailing || !r.Cause.IsFailure() {
 		t.Errorf("Replicas()[0] = %+v, want one that has failed", r)

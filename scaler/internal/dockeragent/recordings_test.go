@@ -1,0 +1,53 @@
+package dockeragent
+
+import (
+	"encoding/json"
+	"net/http"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/composetest"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+func TestComposeGetsEveryFieldThatItReads(t *testing.T) {
+	t.Parallel()
+	composetest.ForEach(t, "compose/testdata/*/*", func(t *testing.T, lines []composetest.Line) {
+		for _, line := range lines {
+			if line.Inspection == nil {
+				continue
+			}
+			want := composetest.Convert[compose.Inspection](t, line.Inspection)
+			want.IsJob = job.IsJob(want.Config.Labels)
+			if got := toComposeInspection(line.Inspection); !reflect.DeepEqual(*got, want) {
+				t.Fatalf("toComposeInspection() = %+v, want %+v", *got, want)
+			}
+		}
+	})
+}
+
+func TestHookIsNeitherFunctionNorJob(t *testing.T) {
+	t.Parallel()
+	composetest.ForEach(t, "compose/testdata/5.8.1/hook", func(t *testing.T, lines []composetest.Line) {
+		isHook := func(l composetest.Line) bool { return l.Event.Actor.Attributes[compose.LabelHook] != "" }
+		hook := lines[slices.IndexFunc(lines, isHook)].Inspection
+		if !isFunction(hook.Config.Labels) {
+			t.Fatalf("the hook has the labels %v, want those of its service", hook.Config.Labels)
+		}
+		hook.Config.Labels[job.AnnotationJob] = "true"
+		d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(hook) })
+		close(d.initialSyncDone)
+		observe(d, hook)
+		if got := d.publishedState.Workloads(); len(got) > 0 {
+			t.Errorf("functions = %+v, want none", got)
+		}
+		if err := d.runs.loadJobs(t.Context(), []string{hook.ID}); err != nil {
+			t.Fatal(err)
+		}
+		if got := d.runs.publishedState.Jobs(); len(got) > 0 {
+			t.Errorf("jobs = %+v, want none", got)
+		}
+	})
+}
