@@ -3,6 +3,7 @@
 package allinone
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -60,4 +61,32 @@ func TestDependencyStaysAwakeDuringUp(t *testing.T) {
 			p.awaitState("db", "exited")
 		})
 	}
+}
+
+func TestWakeAfterNoStartWaitsForMigration(t *testing.T) {
+	testkit.SkipIfShort(t)
+	skipOnCompose1(t)
+	startOnProxyNetwork(t)
+	p := newProject(t, "unmigrated")
+	p.write(hostProgramsHeader + `  migrate: {<<: *private, entrypoint: ["true"]}
+  web: {<<: *shared, labels: *fn, depends_on: &migrated {migrate: {condition: service_completed_successfully}}}
+  report: {<<: *shared, command: [echo, reported], labels: {SlimFaas/Job: "true"}, depends_on: *migrated}
+`)
+	p.compose("up", "--no-start")
+	const advice = "migrate has not run; run in the project unmigrated: docker compose up -d web"
+	awaitOutput(t, "explain web", advice, true)
+	if status, body, _ := sendRequest(t, http.MethodPost, "/async-function/web/hello/x"); status != http.StatusAccepted {
+		t.Fatalf("the async call got %d %s, want 202", status, body)
+	}
+	traffic := startVisitor(t, publicURL+"/function/web/hello/x")
+	expectJobOutput(t, "report", "reported") // job runs are not held
+	awaitOutput(t, "doctor", advice, true)
+	p.compose("run", "-T", "--rm", "migrate")
+	for _, v := range traffic.finish() {
+		if v.status != http.StatusOK {
+			t.Fatalf("a request got %d %s, want it to wait for 200", v.status, v.body)
+		}
+	}
+	awaitOutput(t, "doctor", advice, false)
+	awaitOutput(t, "doctor", "no dead letters", true)
 }

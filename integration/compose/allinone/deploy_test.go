@@ -3,7 +3,9 @@
 package allinone
 
 import (
+	"bufio"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,18 +23,19 @@ const deployedFile = hostProgramsHeader + `  db@:
     <<: *private
     labels: *fn
     user: "0"
-    entrypoint: [redis-server, --protected-mode, "no", --appendonly, "yes"]
+    entrypoint: [redis-server, --protected-mode, "no", --appendonly, "yes", --dir, /data]
+    volumes: ["/bin:/bin:ro", "/usr:/usr:ro", "/lib:/lib:ro", "/lib64:/lib64:ro", /data]
     healthcheck: {test: [CMD, redis-cli, -e, ping], interval: 2s, retries: 60}
-    networks: {default: {aliases: [db]}}
+    networks: {default: {aliases: [db]}}{dbFields}{worker}
   migrate:
     <<: *private
-    entrypoint: [sh, -c, "sleep {seconds} && {outcome} && redis-cli -e -h db sadd notes schema-{version}"]
+    entrypoint: [sh, -c, "{migration}"]
     depends_on: {db@: {condition: service_healthy}}
   app@:
     <<: *shared
     image: deployed/app
     labels: {<<: *fn{appLabel}}
-    entrypoint: [/notes]
+    command: [/notes]{appFields}
     environment: {VERSION: "{version}"}
     depends_on: {migrate: {condition: service_completed_successfully}}
   site@:
@@ -58,10 +61,17 @@ http {
   server { listen 8080; location / { %s } }
 }`
 
+// pastShortWait is long enough for a request to start a new container that nothing holds.
+const pastShortWait = 12 * time.Second
+
 // release is one deployment of a deployedProject.
 type release struct {
 	version, migrationSeconds int
 	isAsleep, migrationFails  bool
+	migratesInHook            bool // in a pre_start hook of the application
+	postStartSeconds          int  // of the database
+	hasWorker                 bool // which takes 30 s to stop
+	interruptAtLine           int  // if positive, a first `up` gets Ctrl-C at this line of its output
 }
 
 type deployedProject struct {
@@ -79,12 +89,12 @@ func buildDeployedImage(t *testing.T) {
 	runCommand(t, "", "go", "build", "-o", source.dir+"/notes", "./testdata/notes")
 	source.writeFile("nginx.conf", fmt.Sprintf(nginxConfiguration, `return 200 "the private page";`))
 	source.writeFile("users", "me:{PLAIN}secret\n")
-	source.writeFile("Dockerfile", "FROM "+demoImage+"\nCOPY --chown=65532 notes nginx.conf users /\n")
+	source.writeFile("Dockerfile", "FROM "+demoImage+"\nCOPY --chown=65532 notes nginx.conf users /\nENTRYPOINT []\n")
 	docker(t, "build", "-q", "-t", "deployed/app", source.dir)
 	t.Cleanup(func() { docker(t, "rmi", "deployed/app") })
 }
 
-// up writes the release's file, and runs a plain `up -d`.
+// up writes the release's file, and runs `up -d`.
 func (p deployedProject) up(r release) (output string, err error) {
 	login := fmt.Sprintf(nginxConfiguration,
 		"auth_basic private; auth_basic_user_file /users; proxy_pass http://app"+p.number+":8080;")
@@ -100,19 +110,58 @@ func (p deployedProject) up(r release) (output string, err error) {
 			p.t.Fatal(err)
 		}
 	}
+	migration := fmt.Sprintf("sleep %d && %t && redis-cli -e -h db sadd notes schema-%d",
+		r.migrationSeconds, !r.migrationFails, r.version)
+	var appFields, dbFields, worker string
+	if r.migratesInHook {
+		appFields = fmt.Sprintf("\n    pre_start: [{command: [sh, -c, %q]}]", migration)
+		migration = "true"
+	}
+	if r.postStartSeconds > 0 {
+		dbFields = fmt.Sprintf("\n    post_start: [{command: sleep %d}]", r.postStartSeconds)
+	}
+	if r.hasWorker {
+		worker = "\n  worker: {<<: *private, entrypoint: sleep 9999, stop_grace_period: 30s}"
+	}
 	p.write(strings.NewReplacer(
 		"@", p.number,
 		"{version}", strconv.Itoa(r.version),
-		"{seconds}", strconv.Itoa(r.migrationSeconds),
-		"{outcome}", strconv.FormatBool(!r.migrationFails),
+		"{migration}", migration,
+		"{appFields}", appFields,
+		"{dbFields}", dbFields,
+		"{worker}", worker,
 		"{nginxFile}", nginxFile,
 		"{appLabel}", appLabel,
 		"{siteLabel}", siteLabel,
 	).Replace(file))
-	command := exec.CommandContext(p.t.Context(), "sh", "-c", "timeout 180 $COMPOSE up -d")
+	if r.interruptAtLine > 0 {
+		p.interruptUp(r.interruptAtLine)
+		time.Sleep(pastShortWait)
+	}
+	command := exec.CommandContext(p.t.Context(), "sh", "-c", "timeout 180 $COMPOSE up -d --remove-orphans")
 	command.Dir = p.dir
 	out, err := command.CombinedOutput()
 	return string(out), err
+}
+
+// interruptUp runs `up -d`, and presses Ctrl-C after some lines of its output.
+func (p deployedProject) interruptUp(lineCount int) {
+	command := exec.CommandContext(p.t.Context(), "sh", "-c", "exec timeout --foreground 180 $COMPOSE up -d 2>&1")
+	command.Dir = p.dir
+	output, err := command.StdoutPipe()
+	if err == nil {
+		err = command.Start()
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if lineCount--; lineCount == 0 {
+			p.t.Logf("Ctrl-C after %q", lines.Text())
+			command.Process.Signal(os.Interrupt)
+		}
+	}
+	p.t.Logf("the interrupted up returned %v", command.Wait())
 }
 
 func (p deployedProject) urls() (anonymous, loggedIn, app string) {
@@ -149,8 +198,9 @@ func (p deployedProject) deploy(r release) {
 	}
 	var visits []visit
 	if r.migrationFails && !p.isCompose1 { // Compose 1 leaves the old version in place
-		awaitOutput(t, "explain app"+p.number, "docker compose up -d", true)
-		time.Sleep(12 * time.Second) // to show that nothing starts, even after a new container's wait
+		awaitOutput(t, "explain app"+p.number, "docker compose up -d app"+p.number, true)
+		awaitOutput(t, "doctor", "docker compose up -d app"+p.number, true)
+		time.Sleep(pastShortWait)
 		if running := p.runningServices(); !slices.Equal(running, []string{"db" + p.number}) {
 			t.Errorf("%+v: %q run, want only the database", r, running)
 		}
@@ -183,7 +233,6 @@ func (p deployedProject) deploy(r release) {
 	}
 }
 
-// Several projects are deployed side by side, because a deployment mostly waits.
 func TestWakeNeverOvertakesDeployment(t *testing.T) {
 	skipUnlessOwnEngine(t)
 	projects, deployments := 3, 3
@@ -191,10 +240,82 @@ func TestWakeNeverOvertakesDeployment(t *testing.T) {
 		projects = 5
 		deployments = 30
 	}
+	histories := make([][]release, projects)
+	for number := range histories {
+		histories[number] = []release{{}}
+		for i := number; i < deployments; i += projects {
+			histories[number] = append(histories[number], release{
+				version:          i + 1,
+				migrationSeconds: 3 + (10+13*i)%18,
+				isAsleep:         i%2 == 1,
+				migrationFails:   i%7 == 2 || i%7 == 5,
+			})
+		}
+	}
+	if hasPreStartHooks(t) {
+		interrupted := release{
+			version:         1,
+			migratesInHook:  true,
+			interruptAtLine: 6, // the containers have been replaced, and the hook has not run
+		}
+		histories = append(histories, []release{{migratesInHook: true}, interrupted})
+	}
+	deploySideBySide(t, histories)
+}
+
+func TestWakeNeverOvertakesSlowOrInterruptedDeployment(t *testing.T) {
+	skipUnlessOwnEngine(t)
+	skipUnlessFull(t)
+	if !hasPreStartHooks(t) {
+		t.Skip("it needs Compose 5.3 or later")
+	}
+	inHook := func(r release) release {
+		r.migratesInHook = true
+		return r
+	}
+	deploySideBySide(t, [][]release{
+		{
+			{},
+			inHook(release{version: 1, migrationSeconds: 25}),
+			inHook(release{version: 2, migrationFails: true}),
+			inHook(release{version: 3}),
+		},
+		{{hasWorker: true}, {version: 1}, {version: 2, postStartSeconds: 20}},
+		interruptedHistory(false),
+		interruptedHistory(true),
+	})
+}
+
+// hasPreStartHooks asks Compose, because some builds do not know their version.
+func hasPreStartHooks(t *testing.T) bool {
+	command := exec.CommandContext(t.Context(), "sh", "-c", "$COMPOSE -p probe -f - config")
+	command.Stdin = strings.NewReader("services: {app: {image: app, pre_start: [{command: migrate}]}}")
+	return command.Run() == nil
+}
+
+// interruptedHistory returns a first release, and further ones with Ctrl-C at seeded moments. These are spread over the
+// lines that Compose prints.
+func interruptedHistory(migratesInHook bool) []release {
+	const count, outputLines = 5, 15
+	random := rand.New(rand.NewPCG(1, count))
+	history := []release{{migratesInHook: migratesInHook}}
+	for i := range count {
+		history = append(history, release{
+			version:          i + 1,
+			migrationSeconds: 1,
+			migratesInHook:   migratesInHook,
+			interruptAtLine:  1 + (i*outputLines+random.IntN(outputLines))/count,
+		})
+	}
+	return history
+}
+
+// deploySideBySide gives each history of releases its own project, because a deployment mostly waits.
+func deploySideBySide(t *testing.T, histories [][]release) {
 	buildDeployedImage(t)
 	startOnProxyNetwork(t)
 	var wg sync.WaitGroup
-	for number := range projects {
+	for number, history := range histories {
 		wg.Go(func() {
 			t.Run(fmt.Sprint("project ", number), func(t *testing.T) {
 				p := deployedProject{newProject(t, fmt.Sprint("deployed", number)), strconv.Itoa(number), isCompose1(t)}
@@ -203,17 +324,12 @@ func TestWakeNeverOvertakesDeployment(t *testing.T) {
 						t.Log(runCommand(t, p.dir, "sh", "-c", "$COMPOSE logs --no-color --tail 5"))
 					}
 				})
-				if output, err := p.up(release{}); err != nil {
+				if output, err := p.up(history[0]); err != nil {
 					t.Fatalf("the first up: %v\n%s", err, output)
 				}
 				p.awaitVersion(0)
-				for i := number; i < deployments; i += projects {
-					p.deploy(release{
-						version:          i + 1,
-						migrationSeconds: 3 + (10+13*i)%18,
-						isAsleep:         i%2 == 1,
-						migrationFails:   i%7 == 2 || i%7 == 5,
-					})
+				for _, r := range history[1:] {
+					p.deploy(r)
 				}
 			})
 		})
