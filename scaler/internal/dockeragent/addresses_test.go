@@ -44,7 +44,7 @@ func TestAddressesOnSharedNetworksArePublishedUntilExit(t *testing.T) {
 
 func TestAddressesFollowNetworkChanges(t *testing.T) {
 	env := newEngineEnv(t)
-	docker := env.engine.api()
+	docker := env.engine.API()
 	must[client.NetworkCreateResult](t)(docker.NetworkCreate(t.Context(), env.namespace, client.NetworkCreateOptions{}))
 	t.Cleanup(func() {
 		_, _ = docker.NetworkRemove(context.Background(), env.namespace, client.NetworkRemoveOptions{})
@@ -88,7 +88,7 @@ func TestOrphanedCloneKeepsItsAddressUntilExit(t *testing.T) {
 	})
 	remove := func(id string) {
 		must[client.ContainerRemoveResult](t)(
-			env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{Force: true}))
+			env.engine.API().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{Force: true}))
 	}
 	onlyCloneRemains := func() bool {
 		snapshot := workloads.Snapshot()

@@ -61,7 +61,7 @@ func (d *Driver) CopyReplicaLog(
 	if source == nil {
 		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknownFunction, function, replica)
 	}
-	return d.engine.streamLogs(ctx, w, source.state.ID, options, func(*container.InspectResponse) bool { return true })
+	return d.engine.StreamLogs(ctx, w, source.state.ID, options, func(*container.InspectResponse) bool { return true })
 }
 
 // publishWorkload makes a function's state visible to the connected scalers, and logs new problems and

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -30,7 +31,7 @@ const cleanupTimeout = 8 * time.Second
 // shutting down. The containers are then removed, and unfinished runs start again next time. Otherwise only
 // the agent is being replaced, and its successor adopts the containers.
 func (d *Driver) cleanUpOnExit(connectedScalers int) error {
-	d.saveState(time.Now().Add(-engineShutdownWindow))
+	d.saveState(time.Now().Add(-engine.ShutdownWindow))
 	if connectedScalers > 0 {
 		d.opts.Log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
 		return nil
@@ -38,11 +39,11 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	// List the clones afresh, because the agent may not have observed one that it created a moment ago.
-	clones, err := d.engine.listByLabels(ctx, labelCloneOf)
+	clones, err := d.engine.ListByLabels(ctx, labelCloneOf)
 	if err != nil {
 		return err
 	}
-	runs, err := d.engine.listByLabels(ctx, labelRunID)
+	runs, err := d.engine.ListByLabels(ctx, labelRunID)
 	if err != nil {
 		return err
 	}
@@ -74,16 +75,16 @@ func hasExited(run container.Summary) bool {
 }
 
 // removeContainers removes containers concurrently, and returns how many it removed.
-func removeContainers(ctx context.Context, e *engine, ids []string) (removedCount int, err error) {
+func removeContainers(ctx context.Context, e *engine.Client, ids []string) (removedCount int, err error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for _, id := range ids {
 		wg.Go(func() {
-			removeErr := e.removeContainer(ctx, id)
+			removeErr := e.RemoveContainer(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
 			if removeErr != nil {
-				err = errors.Join(err, fmt.Errorf("removing container %s: %w", shortID(id), removeErr))
+				err = errors.Join(err, fmt.Errorf("removing container %s: %w", engine.ShortID(id), removeErr))
 				return
 			}
 			removedCount++
@@ -98,16 +99,16 @@ func removeContainers(ctx context.Context, e *engine, ids []string) (removedCoun
 // removes the installation's other clones and its unfinished runs. With removeEverything, it removes every
 // clone and run on the engine. It uses only the options Host, Namespace and StateDir.
 func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer) error {
-	e, err := newEngine(o.Host)
+	e, err := engine.New(o.Host)
 	if err != nil {
 		return err
 	}
-	defer e.close()
-	functionContainers, err := e.listByLabels(ctx, labelFunction)
+	defer e.Close()
+	functionContainers, err := e.ListByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
-	runs, err := e.listByLabels(ctx, labelRunID)
+	runs, err := e.ListByLabels(ctx, labelRunID)
 	if err != nil {
 		return err
 	}

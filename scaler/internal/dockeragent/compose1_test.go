@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -145,8 +146,8 @@ func TestStartDuringCompose1DeploymentDoesNotRelyOnEvents(t *testing.T) {
 	d.engineUnreachable = false
 	replaced, deployedAt := completed, time.Now().Add(-5*time.Minute)
 	replaced.ID = "replaced"
-	d.deployments.Observe(deployedAt, compose.Read(toComposeInspection(&replaced)))
-	d.deployments.Observe(deployedAt, compose.Read(toComposeInspection(running)))
+	d.deployments.Observe(deployedAt, compose.Read(engine.ToComposeInspection(&replaced)))
+	d.deployments.Observe(deployedAt, compose.Read(engine.ToComposeInspection(running)))
 	d.deployments.Remove(deployedAt, replaced.ID)
 	observe(d, running, app)
 	must[wire.LocalScaled](t)(d.Wake(wire.LocalWake{Function: "app"}))

@@ -54,7 +54,7 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 // refreshProject inspects a service's depends_on chain, and the other containers of its project that are new, renamed
 // or gone.
 func (d *Driver) refreshProject(ctx context.Context, service compose.Key) error {
-	list, err := d.engine.listByLabels(ctx, compose.LabelProject+"="+service.Project)
+	list, err := d.engine.ListByLabels(ctx, compose.LabelProject+"="+service.Project)
 	if err != nil {
 		return err
 	}

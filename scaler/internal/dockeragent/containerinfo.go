@@ -3,8 +3,6 @@ package dockeragent
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
@@ -16,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -95,13 +94,13 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
 	info := &containerInfo{
-		compose:      compose.Read(toComposeInspection(c)),
+		compose:      compose.Read(engine.ToComposeInspection(c)),
 		project:      labels[compose.LabelProject],
 		functionName: functionName(labels, name),
 		namespace:    cmp.Or(labels[labelNamespace], defaultNamespace),
 		networkOwner: networkOwner,
 		labels:       labels,
-		createdAt:    parseEngineTime(c.Created),
+		createdAt:    engine.ParseTime(c.Created),
 		inspected:    c,
 		image:        c.Config.Image,
 	}
@@ -112,8 +111,8 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		IsClone:          labels[labelCloneOf] != "",
 		SettingsHash:     labels[labelSettingsHash],
 		Status:           toPlanStatus(c.State),
-		StartedAt:        parseEngineTime(c.State.StartedAt),
-		ExitedAt:         parseEngineTime(c.State.FinishedAt),
+		StartedAt:        engine.ParseTime(c.State.StartedAt),
+		ExitedAt:         engine.ParseTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
 		OOMKilled:        c.State.OOMKilled,
 		IsBeingRecreated: info.compose.HasTemporaryName,
@@ -159,25 +158,10 @@ func toPlanStatus(state *container.State) plan.Status {
 	return plan.Removing
 }
 
-// parseEngineTime parses a timestamp. It returns the zero time for year 1, which the engine uses for "never".
-func parseEngineTime(text string) time.Time {
-	t, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil || t.Year() <= 1 {
-		return time.Time{}
-	}
-	return t
-}
-
-// stopTimeoutFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
-func stopTimeoutFromLabel(c *container.Config) (timeout time.Duration, found bool) {
-	seconds, ok := typed.ParseDurationInUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
-	return time.Duration(seconds) * time.Second, ok && seconds >= 0
-}
-
 // stopTimeoutOf returns how long a container may take to stop before it is killed. It cannot see a default
 // that is configured in the engine, and assumes compose.DefaultStopTimeout.
 func stopTimeoutOf(c *container.Config) time.Duration {
-	if timeout, found := stopTimeoutFromLabel(c); found {
+	if timeout, found := engine.StopTimeoutFromLabel(c); found {
 		return timeout
 	}
 	if c.StopTimeout != nil { // -1 means that it is never killed
@@ -188,7 +172,7 @@ func stopTimeoutOf(c *container.Config) time.Duration {
 
 // needsGracePeriod reports whether a container has a grace period of its own, or can write to a volume or bind mount.
 func needsGracePeriod(c *container.InspectResponse) bool {
-	if _, found := stopTimeoutFromLabel(c.Config); found || c.Config.StopTimeout != nil {
+	if _, found := engine.StopTimeoutFromLabel(c.Config); found || c.Config.StopTimeout != nil {
 		return true
 	}
 	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
@@ -264,29 +248,6 @@ var (
 // maxHealthOutputBytes is how much of a health check's output is kept.
 const maxHealthOutputBytes = 200
 
-// addressesOnNetworks returns a container's addresses on networks, in their order; nil means all its networks.
-// isAttached reports whether it is attached to any of them.
-func addressesOnNetworks(c *container.InspectResponse, networks []string) (addresses []string, isAttached bool) {
-	attached := c.NetworkSettings.Networks
-	if networks == nil {
-		networks = slices.Sorted(maps.Keys(attached))
-	}
-	for _, name := range networks {
-		endpoint := attached[name]
-		if endpoint == nil || name == "host" || name == "none" {
-			continue
-		}
-		isAttached = true
-		// A network may be IPv4-only or IPv6-only.
-		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} {
-			if ip.IsValid() {
-				addresses = append(addresses, ip.String())
-			}
-		}
-	}
-	return addresses, isAttached
-}
-
 // pausesToSleep reports whether the container is paused rather than stopped when it sleeps.
 func (info *containerInfo) pausesToSleep() bool {
 	if owner := info.networkOwner; owner != nil && isFunction(owner.Config.Labels) && !asksToPause(owner.Config.Labels) {
@@ -313,9 +274,9 @@ func (info *containerInfo) addWarning(format string, args ...any) {
 // instanceID returns an ID that changes each time the container starts.
 func (info *containerInfo) instanceID() string {
 	if info.state.StartedAt.IsZero() {
-		return shortID(info.state.ID)
+		return engine.ShortID(info.state.ID)
 	}
-	return shortID(info.state.ID) + "-" + strconv.FormatInt(info.state.StartedAt.UnixNano(), 36)
+	return engine.ShortID(info.state.ID) + "-" + strconv.FormatInt(info.state.StartedAt.UnixNano(), 36)
 }
 
 // idleTimeout returns the minimum time for which the function runs before it is put to sleep.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 )
 
 func TestContainersThatMaySaveDataKeepTheirGracePeriod(t *testing.T) {
@@ -49,7 +51,7 @@ func TestPodmanIsRecognizedWithoutItsVersion(t *testing.T) {
 			t.Errorf("%s was requested", r.URL)
 		}
 	})
-	if err := d.engine.detectPodman(t.Context()); err != nil || !d.engine.isPodman.Load() {
+	if err := d.engine.DetectPodman(t.Context()); err != nil || !d.engine.IsPodman() {
 		t.Errorf("not recognized: %v", err)
 	}
 }
@@ -58,7 +60,7 @@ func TestCloneGetsUlimitsInTheFormThatPodmanAccepts(t *testing.T) {
 	t.Parallel()
 	c := runningContainerFixture()
 	c.HostConfig.Ulimits = []*container.Ulimit{{Name: "RLIMIT_NOFILE", Soft: 1, Hard: 2}}
-	if got := specFromContainer(c, "clone").options.HostConfig.Ulimits[0].String(); got != "nofile=1:2" {
+	if got := engine.SpecFromContainer(c, "clone").Options.HostConfig.Ulimits[0].String(); got != "nofile=1:2" {
 		t.Errorf("ulimit of the clone = %q, want nofile=1:2", got)
 	}
 }

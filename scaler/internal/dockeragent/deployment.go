@@ -4,47 +4,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/shared/job"
 )
-
-// toComposeInspection copies the fields that package compose reads, because it cannot import the engine's types.
-func toComposeInspection(c *container.InspectResponse) *compose.Inspection {
-	in := &compose.Inspection{
-		ID:           c.ID,
-		Name:         c.Name,
-		Created:      parseEngineTime(c.Created),
-		Path:         c.Path,
-		Args:         c.Args,
-		Image:        c.Image,
-		RestartCount: c.RestartCount,
-		IsJob:        job.IsJob(c.Config.Labels),
-	}
-	if c.ImageManifestDescriptor != nil {
-		in.ImageManifestDescriptor.Digest = string(c.ImageManifestDescriptor.Digest)
-	}
-	in.State.Status = string(c.State.Status)
-	in.State.Error = c.State.Error
-	in.State.ExitCode = c.State.ExitCode
-	in.State.StartedAt = parseEngineTime(c.State.StartedAt)
-	in.State.FinishedAt = parseEngineTime(c.State.FinishedAt)
-	if c.State.Health != nil {
-		in.State.Health.Status = string(c.State.Health.Status)
-	}
-	in.Config.Image = c.Config.Image
-	in.Config.Labels = c.Config.Labels
-	in.Config.Env = c.Config.Env
-	in.Config.AttachStdout = c.Config.AttachStdout
-	in.Config.StopTimeout = c.Config.StopTimeout
-	in.HostConfig.AutoRemove = c.HostConfig.AutoRemove
-	in.HostConfig.VolumesFrom = c.HostConfig.VolumesFrom
-	return in
-}
 
 // toComposeEvent converts a container's event. known is nil if the container has not been inspected.
 func toComposeEvent(e *events.Message, known *serviceContainer) compose.Event {

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -586,7 +587,7 @@ func TestFirstStartDoesNotRelyOnEvents(t *testing.T) {
 	completed := *running
 	completed.State = &container.State{Status: container.StateExited}
 	for _, c := range []*container.InspectResponse{&completed, app} {
-		d.deployments.Observe(time.Now().Add(-time.Hour), compose.Read(toComposeInspection(c)))
+		d.deployments.Observe(time.Now().Add(-time.Hour), compose.Read(engine.ToComposeInspection(c)))
 	}
 	observe(d, &completed, app)
 	must[wire.LocalScaled](t)(d.Wake(wire.LocalWake{Function: "app"}))

@@ -30,6 +30,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -39,12 +40,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const (
-	defaultNamespace = "default"
-	// maxConcurrentRequests limits concurrent mutating requests to the engine, which gets no faster with
-	// more.
-	maxConcurrentRequests = 16
-)
+const defaultNamespace = "default"
 
 // Options configures a Driver. Only Log is required.
 type Options struct {
@@ -65,7 +61,7 @@ type Options struct {
 // Driver runs the functions of one engine. It implements localapi.Backend.
 type Driver struct {
 	opts             Options
-	engine           *engine
+	engine           *engine.Client
 	publishedState   *ledger.Functions // what scalers watch; written only under mu
 	runs             *runManager
 	networks         []string      // networks shared with the edges; nil means all
@@ -75,7 +71,7 @@ type Driver struct {
 	wg               sync.WaitGroup
 	requestSlots     chan struct{} // semaphore for mutating engine requests
 	healthCheckSlots chan struct{} // semaphore for health checks
-	networkCache     networkCache
+	networkCache     engine.NetworkCache
 	socket           socketMonitor // used only by the goroutine of Run
 
 	mu                  sync.Mutex // guards the fields below; only saveNames blocks while it is held
@@ -127,7 +123,7 @@ type workload struct {
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
 func New(o Options) (*Driver, error) {
 	o.Namespace = cmp.Or(o.Namespace, defaultNamespace)
-	engine, err := newEngine(o.Host)
+	engineClient, err := engine.New(o.Host)
 	if err != nil {
 		return nil, err
 	}
@@ -136,10 +132,10 @@ func New(o Options) (*Driver, error) {
 	lastRevision := uint64(time.Now().UnixMicro()) // positive until the year 294247
 	d := &Driver{
 		opts:                o,
-		engine:              engine,
+		engine:              engineClient,
 		publishedState:      ledger.NewFunctions(o.Log, lastRevision),
 		initialSyncDone:     make(chan struct{}),
-		requestSlots:        make(chan struct{}, maxConcurrentRequests),
+		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
 		healthCheckSlots:    make(chan struct{}, maxConcurrentChecks),
 		engineUnreachable:   true,
 		stopHistory:         stopHistory{},
@@ -159,7 +155,7 @@ func New(o Options) (*Driver, error) {
 	if err := d.loadNames(); err != nil {
 		return nil, err
 	}
-	d.runs = newRunManager(o, engine, func() (string, []string) {
+	d.runs = newRunManager(o, engineClient, func() (string, []string) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.ownProject, d.networks
@@ -242,7 +238,7 @@ func (d *Driver) findScalable(name string) (*workload, error) {
 	case d.shuttingDown:
 		return w, localapi.ErrStopping
 	case d.engineUnreachable:
-		return w, errEngineUnreachable
+		return w, engine.ErrUnreachable
 	}
 	if problems := w.problems(); len(problems) > 0 {
 		return w, fmt.Errorf("%w: %s", localapi.ErrInvalid, problems[0])
@@ -266,13 +262,13 @@ func (d *Driver) reconcile(w *workload) {
 		d.removeWorkload(w)
 		return
 	}
-	w.planner.EngineIsPodman = d.engine.isPodman.Load()
+	w.planner.EngineIsPodman = d.engine.IsPodman()
 	if primary := w.primaryContainer(); primary != nil {
 		w.planner.HasPort = primary.port > 0 || len(primary.exposedPorts) > 0
 		w.planner.PausesToSleep = primary.pausesToSleep()
 		w.planner.UnclonableReason = primary.unclonableReason()
 		if w.hasClone() { // the hash is expensive, and only clones are compared with it
-			w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+			w.planner.SettingsHash = primary.cloneSpec("", 0).Options.Config.Labels[labelSettingsHash]
 		}
 	}
 	now := time.Now()
@@ -302,7 +298,7 @@ func (d *Driver) reconcile(w *workload) {
 
 // startAction executes an action in the background, and reconciles w when it is done. The caller holds d.mu.
 func (d *Driver) startAction(w *workload, a plan.Action) {
-	var spec *containerSpec
+	var spec *engine.ContainerSpec
 	target := w.containers[a.ID]
 	if a.Kind == plan.CreateClone {
 		target = w.primaryContainer()
@@ -335,7 +331,8 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		if ctx.Err() != nil {
 			return
 		}
-		log := d.opts.Log.With("fn", w.functionName, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
+		log := d.opts.Log.With(
+			"fn", w.functionName, "container", engine.ShortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
 		failureText := ""
 		if err != nil {
 			failureText = fmt.Sprintf("Docker could not %v it: %v", a.Kind, err)
@@ -360,10 +357,10 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 
 // executeAction sends one action to the engine, and returns the ID of the affected container.
 func (d *Driver) executeAction(
-	ctx context.Context, a plan.Action, target *containerInfo, spec *containerSpec,
+	ctx context.Context, a plan.Action, target *containerInfo, spec *engine.ContainerSpec,
 ) (id string, err error) {
 	if a.Kind == plan.CreateClone {
-		id, err = d.engine.createContainer(ctx, spec)
+		id, err = d.engine.CreateContainer(ctx, spec)
 		if errdefs.IsNotFound(err) { // its image or a network
 			err = fmt.Errorf("%w; %s", err, target.recreateAdvice())
 		}
@@ -375,22 +372,22 @@ func (d *Driver) executeAction(
 	}
 	switch a.Kind {
 	case plan.Start:
-		return a.ID, target.explainStartError(d.engine.startContainer(ctx, a.ID))
+		return a.ID, target.explainStartError(d.engine.StartContainer(ctx, a.ID))
 	case plan.Stop:
 		if target.state.Status == plan.Paused { // a frozen process cannot handle its stop signal
-			if err := d.engine.unpauseContainer(ctx, a.ID); err != nil {
+			if err := d.engine.UnpauseContainer(ctx, a.ID); err != nil {
 				return a.ID, err
 			}
 		}
-		return a.ID, d.engine.stopContainer(ctx, a.ID, target.inspected.Config)
+		return a.ID, d.engine.StopContainer(ctx, a.ID, target.inspected.Config)
 	case plan.Kill:
-		return a.ID, d.engine.killContainer(ctx, a.ID)
+		return a.ID, d.engine.KillContainer(ctx, a.ID)
 	case plan.Pause:
-		return a.ID, d.engine.pauseContainer(ctx, a.ID)
+		return a.ID, d.engine.PauseContainer(ctx, a.ID)
 	case plan.Unpause:
-		return a.ID, d.engine.unpauseContainer(ctx, a.ID)
+		return a.ID, d.engine.UnpauseContainer(ctx, a.ID)
 	case plan.Remove:
-		return a.ID, d.engine.removeContainer(ctx, a.ID)
+		return a.ID, d.engine.RemoveContainer(ctx, a.ID)
 	case plan.CreateClone:
 	}
 	return a.ID, errors.New("no such action")

@@ -49,9 +49,9 @@ func hasReadyReplicas(n int) func(orchestrator.Workload) bool {
 
 func (env *engineEnv) inspect(id string) *container.InspectResponse {
 	env.t.Helper()
-	found, err := env.engine.inspectContainer(env.t.Context(), id)
+	found, err := env.engine.InspectContainer(env.t.Context(), id)
 	if err != nil || found == nil {
-		env.t.Fatalf("inspectContainer(%s) = %v, %v, want the container", id, found, err)
+		env.t.Fatalf("InspectContainer(%s) = %v, %v, want the container", id, found, err)
 	}
 	return found
 }
@@ -61,7 +61,7 @@ func (env *engineEnv) waitRemoved(id string) {
 	env.t.Helper()
 	ctx, cancel := context.WithTimeout(env.t.Context(), testkit.Deadline)
 	defer cancel()
-	removal := env.engine.api().ContainerWait(ctx, id,
+	removal := env.engine.API().ContainerWait(ctx, id,
 		client.ContainerWaitOptions{Condition: container.WaitConditionRemoved})
 	select {
 	case <-removal.Result:
@@ -77,7 +77,7 @@ func (env *engineEnv) waitRemoved(id string) {
 func (env *engineEnv) cloneIDs() []string {
 	env.t.Helper()
 	list := must[client.ContainerListResult](env.t)(
-		env.engine.api().ContainerList(env.t.Context(), client.ContainerListOptions{
+		env.engine.API().ContainerList(env.t.Context(), client.ContainerListOptions{
 			All:     true,
 			Filters: client.Filters{}.Add("label", labelNamespace+"="+env.namespace, labelCloneOf),
 		}))
@@ -103,7 +103,7 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
-	docker := env.engine.api()
+	docker := env.engine.API()
 
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	recorder.WaitForWorkload(t, "web", "to be awake after `docker start`", hasReadyReplicas(1))
@@ -138,7 +138,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	twoReplicaLabels := map[string]string{"SlimFaas/ReplicasAtStart": "2"}
 	dockerStart := func(id string) {
 		must[client.ContainerStartResult](t)(
-			env.engine.api().ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
+			env.engine.API().ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	}
 	preexistingID := env.createFunction("early", twoReplicaLabels, nil)
 	dockerStart(preexistingID) // `compose up` starts functions and the agent concurrently
@@ -151,10 +151,10 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	stopAgent()
 	for _, clone := range env.cloneIDs() { // as after `docker compose kill`, `docker-driver sweep` and `up`
 		must[client.ContainerRemoveResult](t)(
-			env.engine.api().ContainerRemove(t.Context(), clone, client.ContainerRemoveOptions{Force: true}))
+			env.engine.API().ContainerRemove(t.Context(), clone, client.ContainerRemoveOptions{Force: true}))
 	}
 	must[client.ContainerRestartResult](t)(
-		env.engine.api().ContainerRestart(t.Context(), preexistingID, client.ContainerRestartOptions{}))
+		env.engine.API().ContainerRestart(t.Context(), preexistingID, client.ContainerRestartOptions{}))
 	env.startAgent()
 	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that restarted while the agent was down",
 		func(w orchestrator.Workload) bool {
@@ -214,7 +214,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	recorder.WaitForWorkload(t, "task", "to run again, because it has a port", hasReadyReplicas(1))
 
 	must[client.ContainerStartResult](t)(
-		env.engine.api().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
+		env.engine.API().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
 	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.DesiredReplicas == 1 && len(w.Replicas) == 1 &&
 			strings.Contains(w.Replicas[0].NotReadyReason, "exited with code 1") &&
@@ -229,12 +229,12 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 func TestCloneCopiesSettings(t *testing.T) {
 	env := newEngineEnv(t)
 	networkName := "net-" + env.namespace
-	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), networkName,
+	must[client.NetworkCreateResult](t)(env.engine.API().NetworkCreate(t.Context(), networkName,
 		client.NetworkCreateOptions{}))
-	t.Cleanup(func() { _, _ = env.engine.api().NetworkRemove(t.Context(), networkName, client.NetworkRemoveOptions{}) })
+	t.Cleanup(func() { _, _ = env.engine.API().NetworkRemove(t.Context(), networkName, client.NetworkRemoveOptions{}) })
 	// Mount an anonymous volume by name, as Compose does when it recreates a container.
 	inheritedVolume := strings.Repeat(hex.EncodeToString([]byte(env.namespace)), 4)
-	if _, err := env.engine.api().VolumeCreate(t.Context(),
+	if _, err := env.engine.API().VolumeCreate(t.Context(),
 		client.VolumeCreateOptions{Name: inheritedVolume}); err != nil {
 		t.Fatal(err)
 	}
@@ -260,14 +260,14 @@ func TestCloneCopiesSettings(t *testing.T) {
 		h.PortBindings = network.PortMap{port: {{HostIP: netip.MustParseAddr("127.0.0.1"), HostPort: "0"}}}
 	})
 	t.Cleanup(func() {
-		_ = env.engine.removeContainer(context.Background(), id)
-		if _, err := env.engine.api().VolumeRemove(context.Background(), inheritedVolume,
+		_ = env.engine.RemoveContainer(context.Background(), id)
+		if _, err := env.engine.API().VolumeRemove(context.Background(), inheritedVolume,
 			client.VolumeRemoveOptions{}); err != nil {
 			t.Error(err)
 		}
 	})
 	cloneSettingsHash := func() string {
-		return newContainerInfo(env.inspect(id), nil, nil).cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+		return newContainerInfo(env.inspect(id), nil, nil).cloneSpec("", 0).Options.Config.Labels[labelSettingsHash]
 	}
 	hashBeforeStart := cloneSettingsHash()
 	env.startAgent()
@@ -495,7 +495,7 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 	recorder.WaitForWorkload(t, "shop", "to depend on the database", dependsOn("database"))
 	recorder.WaitForWorkload(t, "own", "to add depends_on to its label", dependsOn("shop,database"))
 	must[client.ContainerRemoveResult](t)(
-		env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
+		env.engine.API().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
 	recorder.WaitForWorkload(t, "shop", "to depend on nothing again", dependsOn(""))
 }
 

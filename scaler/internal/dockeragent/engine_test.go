@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -35,7 +36,7 @@ const testImage = "slimfaas/demo-function:dev"
 // the test starts sees only that test's containers.
 type engineEnv struct {
 	t              *testing.T
-	engine         *engine
+	engine         *engine.Client
 	namespace      string // SlimFaas/Namespace of its containers, and the suffix of their names
 	stateDir       string
 	configuredJobs job.Configurations
@@ -48,14 +49,14 @@ func newEngineEnv(t *testing.T) *engineEnv {
 	if host == "" {
 		t.Skipf("no Docker engine: set %s", engineHostEnv)
 	}
-	e, err := newEngine(host)
+	e, err := engine.New(host)
 	if err != nil {
 		t.Fatal(err)
 	}
 	env := &engineEnv{t: t, engine: e, namespace: strings.ToLower(rand.Text()[:8]), stateDir: t.TempDir()}
 	t.Cleanup(func() {
-		defer e.close()
-		remaining, err := e.api().ContainerList(context.Background(), client.ContainerListOptions{
+		defer e.Close()
+		remaining, err := e.API().ContainerList(context.Background(), client.ContainerListOptions{
 			All:     true,
 			Filters: client.Filters{}.Add("label", labelNamespace+"="+env.namespace),
 		})
@@ -63,7 +64,7 @@ func newEngineEnv(t *testing.T) *engineEnv {
 			t.Error(err)
 		}
 		for i := range remaining.Items {
-			if err := e.removeContainer(context.Background(), remaining.Items[i].ID); err != nil {
+			if err := e.RemoveContainer(context.Background(), remaining.Items[i].ID); err != nil {
 				t.Error(err)
 			}
 		}
@@ -86,7 +87,7 @@ func (env *engineEnv) createFunction(
 	if configure != nil {
 		configure(config, hostConfig)
 	}
-	created, err := env.engine.api().ContainerCreate(env.t.Context(),
+	created, err := env.engine.API().ContainerCreate(env.t.Context(),
 		client.ContainerCreateOptions{Config: config, HostConfig: hostConfig, Name: name + "-" + env.namespace})
 	if err != nil {
 		env.t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
@@ -24,23 +25,11 @@ type execSession struct {
 	isHealthCheck bool
 }
 
-// subscribeExecEvents streams the starts and ends of commands. It is separate from subscribeEvents so that the engine
-// can leave out the health checks of all containers that are not functions.
-func (e *engine) subscribeExecEvents(ctx context.Context) client.EventsResult {
-	filters := client.Filters{}
-	if e.isPodman.Load() { // it has other names, and cannot filter by a label alone
-		filters.Add("event", "exec", "exec_died")
-	} else {
-		filters.Add("event", string(events.ActionExecStart), string(events.ActionExecDie)).Add("label", labelFunction)
-	}
-	return e.api().Events(ctx, client.EventsListOptions{Filters: filters})
-}
-
 // handleExecEvent records that a command has started or ended.
 func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	execID := e.Actor.Attributes["execID"]
 	if execID == "" { // Podman
-		if isContainerEventWithLabel(e, labelFunction) {
+		if engine.IsContainerEventWithLabel(e, labelFunction) {
 			d.refreshContainer(ctx, e.Actor.ID, false, nil)
 			d.syncExecs(ctx)
 		}
@@ -87,11 +76,11 @@ func (d *Driver) syncExecs(ctx context.Context) {
 	maps.Copy(sessions, d.execs)
 	d.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
 	defer cancel()
 	running := maps.Clone(sessions)
 	maps.DeleteFunc(running, func(execID string, _ execSession) bool {
-		state, err := d.engine.api().ExecInspect(ctx, execID, client.ExecInspectOptions{})
+		state, err := d.engine.API().ExecInspect(ctx, execID, client.ExecInspectOptions{})
 		if err != nil && !errdefs.IsNotFound(err) { // a socket proxy may forbid the request
 			return !slices.Contains(listed, execID)
 		}

@@ -17,7 +17,7 @@ import (
 
 func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 	env := newEngineEnv(t)
-	docker := env.engine.api()
+	docker := env.engine.API()
 	id := env.createFunction("db", nil, func(c *container.Config, _ *container.HostConfig) {
 		c.Healthcheck = &container.HealthConfig{
 			Test:     []string{"CMD", "/demo-function", "sleep", "1s"},

@@ -2,7 +2,6 @@ package dockeragent
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,15 +22,15 @@ import (
 )
 
 // newDriverWithFakeEngine returns a driver whose engine is an HTTP handler. The driver is not started.
-func newDriverWithFakeEngine(t *testing.T, engine http.HandlerFunc) *Driver {
+func newDriverWithFakeEngine(t *testing.T, handler http.HandlerFunc) *Driver {
 	t.Helper()
-	server := httptest.NewServer(engine)
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	d, err := New(Options{Host: "tcp://" + server.Listener.Addr().String(), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(d.engine.close)
+	t.Cleanup(d.engine.Close)
 	return d
 }
 
@@ -144,83 +142,6 @@ func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 		fixture.handleDisconnect()
 		if got := fixture.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %t, want %t", name, got, c.wantUserStop)
-		}
-	}
-}
-
-// An engine refuses a version of the API that it does not know (moby, daemon/server/middleware/version.go).
-func TestAPIVersionIsRenegotiatedAfterDowngrade(t *testing.T) {
-	t.Parallel()
-	var apiMinorVersion atomic.Int64
-	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
-		version := fmt.Sprintf("1.%d", apiMinorVersion.Load())
-		w.Header().Set("Api-Version", version)
-		if r.URL.Path != "/_ping" && r.URL.Path != "/v"+version+"/version" {
-			http.Error(w, "client version is too new", http.StatusBadRequest)
-			return
-		}
-		fmt.Fprint(w, "{}")
-	})
-	apiMinorVersion.Store(47)
-	if err := d.engine.detectPodman(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	apiMinorVersion.Store(44)
-	_ = d.engine.detectPodman(t.Context()) // the driver retries after a failure
-	if err := d.engine.detectPodman(t.Context()); err != nil {
-		t.Error(err)
-	}
-}
-
-// Without a timeout in the request, the engine uses the container's, or its own default-stop-timeout.
-func TestStopSendsTimeoutOnlyFromLabel(t *testing.T) {
-	t.Parallel()
-	received := make(chan string, 1)
-	d := newDriverWithFakeEngine(t, func(_ http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/stop") {
-			received <- r.URL.Query().Get("t")
-		}
-	})
-	label := map[string]string{function.AnnotationStopTimeoutSeconds: "20"}
-	for name, c := range map[string]struct {
-		config           container.Config
-		isPodman         bool
-		wantTimeoutParam string
-	}{
-		"no timeout configured":                                   {},
-		"the container's own timeout of -1 is left to the engine": {config: container.Config{StopTimeout: new(-1)}},
-		"a label": {config: container.Config{StopTimeout: new(-1), Labels: label}, wantTimeoutParam: "20"},
-		"a label with a unit": {
-			config:           container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}},
-			wantTimeoutParam: "120",
-		},
-		"Podman has no default": {isPodman: true, wantTimeoutParam: "10"},
-	} {
-		d.engine.isPodman.Store(c.isPodman)
-		if err := d.engine.stopContainer(t.Context(), "shop", &c.config); err != nil {
-			t.Fatal(err)
-		}
-		if got := <-received; got != c.wantTimeoutParam {
-			t.Errorf("%s: timeout = %q seconds, want %q", name, got, c.wantTimeoutParam)
-		}
-	}
-}
-
-// `slimfaas explain` suggests `docker update --restart` and `docker network connect` as fixes, so the driver
-// must see their events. Docker's "destroy" event is named "remove" in Podman.
-func TestEventFilterIncludesUpdatesAndRemovals(t *testing.T) {
-	t.Parallel()
-	received := make(chan string, 1)
-	d := newDriverWithFakeEngine(t, func(_ http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/events") {
-			received <- r.URL.Query().Get("filters")
-		}
-	})
-	d.engine.subscribeEvents(t.Context(), time.Now())
-	filters := <-received
-	for _, filter := range []string{"update", "network", "connect", "destroy", "remove", "extract-to-dir"} {
-		if !strings.Contains(filters, strconv.Quote(filter)) {
-			t.Errorf("%s is not in %s", filter, filters)
 		}
 	}
 }

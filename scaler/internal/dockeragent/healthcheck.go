@@ -6,15 +6,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
@@ -29,7 +28,6 @@ const (
 	defaultCheckTimeout = 30 * time.Second // the engine's default
 	checkKillTimeout    = 5 * time.Second
 	maxConcurrentChecks = 8 // across all containers
-	execPollInterval    = 10 * time.Millisecond
 )
 
 // healthCheckCommand is a health check that must be executed inside the container.
@@ -73,7 +71,7 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 		case <-ctx.Done():
 			return
 		}
-		lastLine, err := d.engine.runHealthCheck(ctx, info.state.ID, info.healthCommand)
+		lastLine, err := runHealthCheck(ctx, d.engine, info.state.ID, info.healthCommand)
 		<-d.healthCheckSlots
 		switch {
 		case ctx.Err() != nil:
@@ -118,13 +116,15 @@ const checkMarkerEnv = "SLIMFAAS_CHECK"
 
 // runHealthCheck runs a container's health check once, as the engine does. lastLine is the last line of a
 // failed check's output.
-func (e *engine) runHealthCheck(ctx context.Context, id string, check healthCheckCommand) (lastLine string, err error) {
+func runHealthCheck(
+	ctx context.Context, e *engine.Client, id string, check healthCheckCommand,
+) (lastLine string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, check.timeout)
 	defer cancel()
 	markerEnvVar := checkMarkerEnv + "=" + rand.Text()
-	output, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: check.argv, Env: []string{markerEnvVar}})
+	output, exitCode, err := e.ExecCommand(ctx, id, client.ExecCreateOptions{Cmd: check.argv, Env: []string{markerEnvVar}})
 	switch {
-	case ctx.Err() != nil && !e.killCheckProcesses(ctx, id, markerEnvVar):
+	case ctx.Err() != nil && !killCheckProcesses(ctx, e, id, markerEnvVar):
 		return "", errCheckUnkillable
 	case ctx.Err() != nil:
 		return "", fmt.Errorf("%w: it took longer than %v", errCheckFailed, check.timeout)
@@ -141,7 +141,7 @@ func (e *engine) runHealthCheck(ctx context.Context, id string, check healthChec
 // killCheckProcesses kills the processes that have markerEnvVar in their environment, and reports whether it
 // succeeded. The engine has no API for this, so it runs a script of shell builtins in the container. Without
 // a shell, the check runs until it exits or the container stops.
-func (e *engine) killCheckProcesses(ctx context.Context, id, markerEnvVar string) (ok bool) {
+func killCheckProcesses(ctx context.Context, e *engine.Client, id, markerEnvVar string) (ok bool) {
 	const script = `for p in /proc/[0-9]*; do
   while IFS= read -r line || [ -n "$line" ]; do
     case $line in *"$0"*) kill -9 "${p#/proc/}";; esac
@@ -150,43 +150,8 @@ done 2>/dev/null
 exit 0`
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkKillTimeout)
 	defer cancel()
-	_, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{
+	_, exitCode, err := e.ExecCommand(ctx, id, client.ExecCreateOptions{
 		Cmd: []string{"/bin/sh", "-c", script, markerEnvVar},
 	})
 	return err == nil && exitCode == 0
-}
-
-// execCommand runs a command in a container, with the container's user, environment and working directory. It
-// returns the tail of the output and the exit code.
-func (e *engine) execCommand(
-	ctx context.Context, id string, options client.ExecCreateOptions,
-) (output string, exitCode int, err error) {
-	options.AttachStdout = true
-	options.AttachStderr = true
-	created, err := e.api().ExecCreate(ctx, id, options)
-	if err != nil {
-		return "", 0, fmt.Errorf("preparing a command in container %s: %w", shortID(id), err)
-	}
-	stream, err := e.api().ExecAttach(ctx, created.ID, client.ExecAttachOptions{})
-	if err != nil {
-		return "", 0, fmt.Errorf("starting a command in container %s: %w", shortID(id), err)
-	}
-	defer stream.Close()
-	defer context.AfterFunc(ctx, func() { _ = stream.Conn.SetDeadline(time.Now()) })()
-	var tail tailBuffer
-	if _, err := stdcopy.StdCopy(&tail, &tail, stream.Reader); err != nil && !errors.Is(err, io.EOF) {
-		return "", 0, fmt.Errorf("reading from a command in container %s: %w", shortID(id), err)
-	}
-	for { // the engine may record the exit after the stream has ended
-		execState, err := e.api().ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
-		if err != nil {
-			return "", 0, fmt.Errorf("reading the exit code of a command in container %s: %w", shortID(id), err)
-		}
-		if !execState.Running {
-			return string(tail), execState.ExitCode, nil
-		}
-		if !notify.Sleep(ctx, execPollInterval) {
-			return "", 0, ctx.Err()
-		}
-	}
 }

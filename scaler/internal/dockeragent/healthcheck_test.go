@@ -92,7 +92,7 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 			t.Errorf("%s is ready after %v, want at least %v", c.name, timeToReady, c.minTime)
 		}
 	}
-	top, err := env.engine.api().ContainerTop(t.Context(), hangsOnceID, client.ContainerTopOptions{})
+	top, err := env.engine.API().ContainerTop(t.Context(), hangsOnceID, client.ContainerTopOptions{})
 	if err != nil || len(top.Processes) != 1 || !slices.Contains(top.Processes[0], "/demo-function") {
 		t.Errorf("processes in the container: %q, %v", top.Processes, err)
 	}

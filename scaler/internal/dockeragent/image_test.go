@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/image"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -66,7 +67,7 @@ func TestRunUsesImageNameOnlyIfIDIsGone(t *testing.T) {
 		source.Config.Image = "shop"
 		source.Config.Labels[job.AnnotationImagesWhitelist] = "tools"
 		template := must[*jobTemplate](t)(jobFromContainer(source, nil))
-		spec := must[*containerSpec](t)(template.runSpec("run", "1", "default", "", job.Run{Image: c.requested}, nil))
+		spec := must[*engine.ContainerSpec](t)(template.runSpec("run", "1", "default", "", job.Run{Image: c.requested}, nil))
 		d.runs.createRunContainer(t.Context(), &jobRun{
 			name:              "run",
 			ctx:               t.Context(),

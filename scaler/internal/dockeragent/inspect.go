@@ -12,11 +12,11 @@ import (
 // inspect returns the current state of a container, or nil if it does not exist. It first reconnects a stopped function
 // whose networks were recreated. The caller holds the container's refreshLock.
 func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error) {
-	inspected, err := d.engine.inspectContainer(ctx, id)
+	inspected, err := d.engine.InspectContainer(ctx, id)
 	if inspected == nil {
 		return nil, err
 	}
-	owner, err := d.engine.inspectNetworkOwner(ctx, inspected)
+	owner, err := d.engine.InspectNetworkOwner(ctx, inspected)
 	if err != nil {
 		return nil, err
 	}
@@ -25,8 +25,8 @@ func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error)
 	d.mu.Unlock()
 	info := newContainerInfo(inspected, owner, networks)
 	if d.isManagedFunction(info) {
-		if d.engine.isPodman.Load() && info.state.Status == plan.Exited {
-			info.state.WasStopRequested = d.engine.isStoppedByRequest(ctx, id)
+		if d.engine.IsPodman() && info.state.Status == plan.Exited {
+			info.state.WasStopRequested = d.engine.IsStoppedByRequest(ctx, id)
 		}
 		info.problems = append(info.problems, d.reconnect(ctx, info)...)
 		return info, d.keepApartFromNamesake(ctx, info)
@@ -41,7 +41,7 @@ func (d *Driver) keepApartFromNamesake(ctx context.Context, info *containerInfo)
 	if declared == info.functionName {
 		return nil
 	}
-	list, err := d.engine.listByLabels(ctx, labelFunction)
+	list, err := d.engine.ListByLabels(ctx, labelFunction)
 	for i := range list {
 		labels := list[i].Labels
 		other := declaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))
@@ -63,7 +63,7 @@ func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
 		return
 	}
 	// After an error, the replacement's own events still report it.
-	list, _ := d.engine.listByLabels(ctx,
+	list, _ := d.engine.ListByLabels(ctx,
 		compose.LabelProject+"="+removed.Project, compose.LabelService+"="+removed.Service)
 	for i := range list {
 		d.mu.Lock()

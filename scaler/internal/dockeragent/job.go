@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -80,11 +81,11 @@ func (t *jobTemplate) mayBeInherited(envVar string) bool {
 }
 
 // missingImageDetail says how to get back the image of a run.
-func missingImageDetail(spec *containerSpec) string {
-	detail := "its image " + cmp.Or(spec.fallbackImage, spec.options.Config.Image) +
+func missingImageDetail(spec *engine.ContainerSpec) string {
+	detail := "its image " + cmp.Or(spec.FallbackImage, spec.Options.Config.Image) +
 		" is no longer on this machine; build or pull it"
-	labels := spec.options.Config.Labels
-	if labels[compose.LabelProject] == "" || spec.fallbackImage == "" {
+	labels := spec.Options.Config.Labels
+	if labels[compose.LabelProject] == "" || spec.FallbackImage == "" {
 		return detail
 	}
 	return detail + ", or run in the project " + labels[compose.LabelProject] +
@@ -124,7 +125,7 @@ func (t *jobTemplate) toWire(namespace string) (*wire.LocalJob, error) {
 // resources within the job's limits. networks are those that SlimFaas is on.
 func (t *jobTemplate) runSpec(
 	runName, runID, namespace, project string, requested job.Run, networks []string,
-) (*containerSpec, error) {
+) (*engine.ContainerSpec, error) {
 	request := job.Request{
 		Args:          requested.Args,
 		BackoffLimit:  &requested.BackoffLimit,
@@ -143,17 +144,17 @@ func (t *jobTemplate) runSpec(
 	if requested.Image != "" && !t.configuration.AllowsImage(requested.Image) {
 		return nil, fmt.Errorf("the image %q is neither the job's own nor in its ImagesWhitelist", requested.Image)
 	}
-	var spec *containerSpec
+	var spec *engine.ContainerSpec
 	if t.sourceContainer != nil {
-		spec = specFromContainer(t.sourceContainer, runName)
+		spec = engine.SpecFromContainer(t.sourceContainer, runName)
 	} else {
 		spec = minimalSpec(runName, t.configuration.Image, networks)
 		resolved = t.configuration.ApplyToRun(resolved)
 	}
-	config, hostConfig := spec.options.Config, spec.options.HostConfig
+	config, hostConfig := spec.Options.Config, spec.Options.HostConfig
 	if requested.Image != "" && requested.Image != t.configuration.Image {
 		config.Image = requested.Image
-		spec.fallbackImage = ""
+		spec.FallbackImage = ""
 		t.stripImageDefaults(config)
 	}
 	if config.Image == "" {
@@ -236,16 +237,16 @@ func (t *jobTemplate) stripImageDefaults(config *container.Config) {
 }
 
 // minimalSpec returns a spec with only an image and the given networks.
-func minimalSpec(name, imageName string, networks []string) *containerSpec {
-	spec := &containerSpec{endpoints: map[string]*network.EndpointSettings{}}
+func minimalSpec(name, imageName string, networks []string) *engine.ContainerSpec {
+	spec := &engine.ContainerSpec{Endpoints: map[string]*network.EndpointSettings{}}
 	hostConfig := &container.HostConfig{LogConfig: container.LogConfig{Type: "json-file"}}
 	if len(networks) > 0 {
-		hostConfig.NetworkMode, spec.extraNetworks = container.NetworkMode(networks[0]), networks[1:]
+		hostConfig.NetworkMode, spec.ExtraNetworks = container.NetworkMode(networks[0]), networks[1:]
 	}
-	for _, networkName := range spec.extraNetworks {
-		spec.endpoints[networkName] = &network.EndpointSettings{}
+	for _, networkName := range spec.ExtraNetworks {
+		spec.Endpoints[networkName] = &network.EndpointSettings{}
 	}
-	spec.options = client.ContainerCreateOptions{
+	spec.Options = client.ContainerCreateOptions{
 		Name:       name,
 		Config:     &container.Config{Image: imageName, Labels: map[string]string{}},
 		HostConfig: hostConfig,
@@ -260,7 +261,7 @@ func runDeadline(c *container.InspectResponse) time.Time {
 	if err != nil || seconds <= 0 {
 		return time.Time{}
 	}
-	return parseEngineTime(c.Created).Add(time.Duration(seconds) * time.Second)
+	return engine.ParseTime(c.Created).Add(time.Duration(seconds) * time.Second)
 }
 
 // checkDeadline reports whether a run has passed its deadline and must be stopped, or else the time
@@ -283,7 +284,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 		return run, 0
 	}
 	run.Attempts = c.RestartCount + 1
-	createdUnixMs, finishedAt := parseEngineTime(c.Created).UnixMilli(), parseEngineTime(state.FinishedAt)
+	createdUnixMs, finishedAt := engine.ParseTime(c.Created).UnixMilli(), engine.ParseTime(state.FinishedAt)
 	if state.Running && c.RestartCount == 0 && !finishedAt.IsZero() {
 		run.Attempts = 2 // an engine restart interrupted the first attempt and reset the count
 	}
@@ -298,7 +299,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	switch state.Status {
 	case container.StateRunning, container.StatePaused, container.StateRemoving:
 		run.State = wire.LocalRunRunning
-		addresses, _ := addressesOnNetworks(c, networks)
+		addresses, _ := engine.AddressesOnNetworks(c, networks)
 		run.Host = firstOrEmpty(addresses)
 		run.Addresses = strings.Join(addresses, " ")
 		return run, 0
@@ -323,7 +324,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	run.Detail = describeExit(state)
 	if retriesLeft {
 		// Either a user stopped it, or the engine is shutting down and will restart it when it is back.
-		recheckDelay = engineShutdownWindow - time.Since(finishedAt)
+		recheckDelay = engine.ShutdownWindow - time.Since(finishedAt)
 		if recheckDelay > 0 {
 			run.State = wire.LocalRunRetrying
 			return run, recheckDelay

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -23,7 +24,7 @@ func (t *jobTemplate) service() names.Service {
 // isBeingRecreated reports whether the job's container has the temporary name that Compose uses during a replacement.
 // It then defines the job only while no other container does, so that the job and its schedules never disappear.
 func (t *jobTemplate) isBeingRecreated() bool {
-	return compose.Read(toComposeInspection(t.sourceContainer)).HasTemporaryName
+	return compose.Read(engine.ToComposeInspection(t.sourceContainer)).HasTemporaryName
 }
 
 // nameJobs takes all jobs that have a container, and returns them under the names that belong to their projects. Among

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -70,9 +71,9 @@ func (e *oddEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func newDriverOn(t *testing.T, engine *oddEngine) *Driver {
+func newDriverOn(t *testing.T, odd *oddEngine) *Driver {
 	t.Helper()
-	d := newDriverWithFakeEngine(t, engine.ServeHTTP)
+	d := newDriverWithFakeEngine(t, odd.ServeHTTP)
 	ctx, cancel := context.WithCancel(t.Context())
 	d.rootCtx = ctx
 	d.runs.rootCtx = ctx
@@ -122,21 +123,21 @@ func TestPortRangesAndGatewaysWithPrefixAreRead(t *testing.T) {
 	if got := publishedJob(d, "report"); got.Name == "" || got.IsIgnored {
 		t.Errorf("the job report = %+v, want one that can run", got)
 	}
-	if id, err := d.networkCache.currentID(t.Context(), d.engine, "n", "old"); id != "new" {
-		t.Errorf("currentID() = %q, %v, want new", id, err)
+	if id, err := d.networkCache.CurrentID(t.Context(), d.engine, "n", "old"); id != "new" {
+		t.Errorf("CurrentID() = %q, %v, want new", id, err)
 	}
 }
 
 func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 	t.Parallel()
-	engine := &oddEngine{containers: map[string]oddContainer{
+	odd := &oddEngine{containers: map[string]oddContainer{
 		"good":     {label: labelFunction, port: "80/tcp"},
 		"garbled":  {label: labelFunction, port: "80/tcp", gateway: "nonsense"},
 		"damaged":  {label: labelFunction, port: "80/tcp", inspectFails: true},
 		"good-job": {label: job.AnnotationJob, port: "80/tcp"},
 		"bad-job":  {label: job.AnnotationJob, port: "ftp/tcp"},
 	}}
-	d := newDriverOn(t, engine)
+	d := newDriverOn(t, odd)
 	expect := func(when, name string, texts []string, wantsProblem bool) {
 		t.Helper()
 		isProblem := func(text string) bool { return strings.Contains(text, name+" cannot be inspected") }
@@ -150,10 +151,10 @@ func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 	}
 	expect("at first", "bad-job", publishedJob(d, "bad-job").Problems, true)
 
-	engine.edit(func() {
-		engine.containers["damaged"] = engine.containers["good"]
-		engine.containers["good"] = oddContainer{label: labelFunction, inspectFails: true}
-		engine.containers["good-job"] = oddContainer{label: job.AnnotationJob, inspectFails: true}
+	odd.edit(func() {
+		odd.containers["damaged"] = odd.containers["good"]
+		odd.containers["good"] = oddContainer{label: labelFunction, inspectFails: true}
+		odd.containers["good-job"] = oddContainer{label: job.AnnotationJob, inspectFails: true}
 	})
 	mustSync(t, d)
 	expect("after its repair", "damaged", d.publishedState.Workload("damaged").Problems, false)
@@ -161,7 +162,7 @@ func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 	expect("as a known function", "good", d.publishedState.Workload("good").Warnings, true)
 	expect("as a known job", "good-job", publishedJob(d, "good-job").Problems, true)
 
-	engine.edit(func() { engine.isDown = true })
+	odd.edit(func() { odd.isDown = true })
 	d.refreshContainer(t.Context(), "damaged", false, nil)
 	if err := d.runs.loadJobs(t.Context(), []string{"good-job"}); err == nil {
 		t.Error("loadJobs() succeeded during an outage, want an error")
@@ -174,15 +175,15 @@ func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 
 func TestHangingInspectionDoesNotStallRepeatedSyncs(t *testing.T) {
 	t.Parallel()
-	engine := &oddEngine{containers: map[string]oddContainer{
+	odd := &oddEngine{containers: map[string]oddContainer{
 		"app":    {label: labelFunction, port: "80/tcp"},
 		"report": {label: job.AnnotationJob, inspectFails: true},
 	}}
-	d := newDriverOn(t, engine)
+	d := newDriverOn(t, odd)
 	mustSync(t, d)
-	engine.edit(func() {
-		engine.containers["app"] = oddContainer{label: labelFunction, inspectHangs: true}
-		engine.containers["report"] = oddContainer{label: job.AnnotationJob, inspectHangs: true}
+	odd.edit(func() {
+		odd.containers["app"] = oddContainer{label: labelFunction, inspectHangs: true}
+		odd.containers["report"] = oddContainer{label: job.AnnotationJob, inspectHangs: true}
 	})
 	startedAt := time.Now()
 	if err := d.syncAll(t.Context(), false); err != nil {
@@ -191,7 +192,7 @@ func TestHangingInspectionDoesNotStallRepeatedSyncs(t *testing.T) {
 	if err := d.runs.syncAll(t.Context()); err != nil {
 		t.Errorf("syncing the jobs: %v", err)
 	}
-	if took := time.Since(startedAt); took >= startTimeout {
+	if took := time.Since(startedAt); took >= engine.StartTimeout {
 		t.Errorf("the syncs took %v, want less than the timeout of one inspection", took)
 	}
 }

@@ -28,7 +28,7 @@ func TestLogOptionsReachEngine(t *testing.T) {
 	})
 	options := logquery.Options{TailLines: 5, Follow: true, Timestamps: true, Since: time.Unix(8e9, 7)}
 	isFirstRead := func(*container.InspectResponse) bool { return len(queries) == 0 }
-	if err := d.engine.streamLogs(t.Context(), io.Discard, "shop", options, isFirstRead); err != nil {
+	if err := d.engine.StreamLogs(t.Context(), io.Discard, "shop", options, isFirstRead); err != nil {
 		t.Fatal(err)
 	}
 	if len(queries) != 2 {

@@ -5,24 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/container"
-
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // borrowsNetwork reports whether the container uses the network of another, its owner (network_mode: service:…).
 func (info *containerInfo) borrowsNetwork() bool {
 	return info.inspected.HostConfig.NetworkMode.IsContainer()
-}
-
-// inspectNetworkOwner returns the container whose network c borrows, or nil if there is none or it is gone.
-func (e *engine) inspectNetworkOwner(
-	ctx context.Context, c *container.InspectResponse,
-) (*container.InspectResponse, error) {
-	if !c.HostConfig.NetworkMode.IsContainer() {
-		return nil, nil
-	}
-	return e.inspectContainer(ctx, c.HostConfig.NetworkMode.ConnectedContainer())
 }
 
 // checkNetworkOwner records what is wrong with a borrowed network.
@@ -35,7 +24,7 @@ func (info *containerInfo) checkNetworkOwner() {
 		return
 	}
 	ownerName := strings.TrimPrefix(owner.Name, "/")
-	if info.hasProcess() && parseEngineTime(owner.State.StartedAt).After(info.state.StartedAt) {
+	if info.hasProcess() && engine.ParseTime(owner.State.StartedAt).After(info.state.StartedAt) {
 		info.addWarning("it lost its network when %s was restarted; run: docker restart %s", ownerName, info.state.Name)
 	}
 	if isFunction(owner.Config.Labels) && isTrusted(owner.Config.Labels) && !isTrusted(info.labels) {

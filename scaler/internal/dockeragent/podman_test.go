@@ -36,6 +36,8 @@ func TestPodmanSaysWhoStoppedContainer(t *testing.T) {
 		}
 		d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 			switch {
+			case r.URL.Path == "/_ping":
+				w.Header().Set("Libpod-Api-Version", "4.3.1")
 			case !strings.Contains(r.URL.Path, "/libpod/containers/shop/json"):
 				json.NewEncoder(w).Encode(exited)
 			case c.response == "":
@@ -44,7 +46,9 @@ func TestPodmanSaysWhoStoppedContainer(t *testing.T) {
 				fmt.Fprint(w, c.response)
 			}
 		})
-		d.engine.isPodman.Store(true)
+		if err := d.engine.DetectPodman(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		d.updateContainer("shop", newContainerInfo(shop, nil, nil), true)
 		planner := &d.workloadByContainer["shop"].planner
 		if c.isOwnStop {

@@ -11,7 +11,7 @@ import (
 // PublishedPorts returns the TCP ports of this process's own container that are reachable at the host's
 // 127.0.0.1, each in the form host:container, such as 30021:5000. Outside a container there are none.
 func (d *Driver) PublishedPorts(ctx context.Context) (mappings []string, err error) {
-	ownContainer, err := d.engine.inspectSelf(ctx)
+	ownContainer, err := d.engine.InspectSelf(ctx)
 	if ownContainer == nil {
 		return nil, err
 	}

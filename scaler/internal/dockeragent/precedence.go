@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -132,9 +133,9 @@ func (d *Driver) findSleepingOwner(candidates []*workload) *workload {
 }
 
 // mayHaveMissedStop reports whether a user may have stopped a container without the agent recording that, which it
-// does only after engineShutdownWindow.
+// does only after engine.ShutdownWindow.
 func (p previousAgent) mayHaveMissedStop(info *containerInfo) bool {
-	if info.state.Status == plan.Paused || p.savedAt.Sub(info.state.ExitedAt) > engineShutdownWindow {
+	if info.state.Status == plan.Paused || p.savedAt.Sub(info.state.ExitedAt) > engine.ShutdownWindow {
 		return false
 	}
 	// Sleep does not change the state file, so the agent may have run for much longer. That matters only for a recreated

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -21,7 +22,7 @@ const (
 // findAddress sets the address from the first network shared with the edges, or the reason why there is none.
 func (info *containerInfo) findAddress(networks []string) {
 	holder := cmp.Or(info.networkOwner, info.inspected)
-	addresses, isAttached := addressesOnNetworks(holder, networks)
+	addresses, isAttached := engine.AddressesOnNetworks(holder, networks)
 	switch {
 	case holder.HostConfig.NetworkMode.IsHost():
 		info.unreachable = unreachableOnHost

@@ -7,73 +7,24 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
-	"github.com/moby/moby/api/types/network"
-	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
 // localNetworkIDLength tells a local network from a Swarm network, which a node lists only while it is in use there.
 const localNetworkIDLength = 64
 
-// networkCache remembers the engine's networks, so that checking a stopped container usually takes no request.
-type networkCache struct {
-	mu   sync.Mutex // held while listing, so that an outdated list cannot outlive a reset
-	list []listedNetwork
-}
-
-type listedNetwork struct{ ID, Name string }
-
-func (e *engine) listNetworks(ctx context.Context) (list []listedNetwork, err error) {
-	result, err := e.api().NetworkList(ctx, client.NetworkListOptions{})
-	if mayBeDecodingError(err) {
-		err = e.getJSON(ctx, e.versionedPath("/networks"), &list)
-		return list, err
-	}
-	for i := range result.Items {
-		list = append(list, listedNetwork{ID: result.Items[i].ID, Name: result.Items[i].Name})
-	}
-	return list, err
-}
-
-func (c *networkCache) reset() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.list = nil
-}
-
-// currentID returns knownID if that network still exists, or else the ID of the network that has its name, or "".
-func (c *networkCache) currentID(ctx context.Context, e *engine, name, knownID string) (string, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	isKnown := func(n listedNetwork) bool { return n.ID == knownID }
-	if !slices.ContainsFunc(c.list, isKnown) {
-		list, err := e.listNetworks(ctx)
-		if err != nil {
-			return "", fmt.Errorf("listing the networks: %w", err)
-		}
-		c.list = list
-	}
-	if slices.ContainsFunc(c.list, isKnown) {
-		return knownID, nil
-	}
-	if i := slices.IndexFunc(c.list, func(n listedNetwork) bool { return n.Name == name }); i >= 0 {
-		return c.list[i].ID, nil
-	}
-	return "", nil
-}
-
 // followNetworks checks the containers of a network again if e shows that it was created or removed.
 func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 	if e.Type != events.NetworkEventType || (e.Action != events.ActionCreate && e.Action != events.ActionDestroy) {
 		return
 	}
-	d.networkCache.reset()
+	d.networkCache.Reset()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refreshMatching(ctx, func(info *containerInfo) bool {
@@ -88,10 +39,10 @@ func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 // the aliases or the fixed address.
 func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems []string) {
 	isStopped := info.state.Status == plan.Exited || info.state.Status == plan.Created
-	if !isStopped || d.engine.isPodman.Load() { // Podman refers to networks by name
+	if !isStopped || d.engine.IsPodman() { // Podman refers to networks by name
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
 	defer cancel()
 	endpoints := info.inspected.NetworkSettings.Networks
 	for _, name := range slices.Sorted(maps.Keys(endpoints)) {
@@ -99,13 +50,13 @@ func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems [
 		if !container.NetworkMode(name).IsUserDefined() || len(old.NetworkID) != localNetworkIDLength {
 			continue
 		}
-		switch id, err := d.networkCache.currentID(ctx, d.engine, name, old.NetworkID); {
+		switch id, err := d.networkCache.CurrentID(ctx, d.engine, name, old.NetworkID); {
 		case err != nil: // a socket proxy may forbid the request, and the container probably starts anyway
 			d.opts.Log.Debug("networks not checked", "container", info.state.Name, "err", err)
 		case id == "":
 			problems = append(problems, info.missingNetworkProblem(name))
 		case id != old.NetworkID:
-			if err := d.engine.connectLike(ctx, info.state.ID, id, old); err != nil {
+			if err := d.engine.ConnectLike(ctx, info.state.ID, id, old); err != nil {
 				problems = append(problems, fmt.Sprintf("its network %s was recreated, and Docker could not reconnect it: %v; "+
 					"correct that, or %s", name, err, info.recreateAdvice()))
 				continue
@@ -114,23 +65,6 @@ func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems [
 		}
 	}
 	return problems
-}
-
-// connectLike connects a container to a network with the settings that the user gave the endpoint old.
-func (e *engine) connectLike(ctx context.Context, containerID, networkID string, old *network.EndpointSettings) error {
-	_, err := e.api().NetworkConnect(ctx, networkID, client.NetworkConnectOptions{
-		Container: containerID,
-		EndpointConfig: &network.EndpointSettings{
-			NetworkID:  networkID,
-			Aliases:    old.Aliases,
-			IPAMConfig: old.IPAMConfig,
-			Links:      old.Links,
-			DriverOpts: old.DriverOpts,
-			GwPriority: old.GwPriority,
-			MacAddress: old.MacAddress,
-		},
-	})
-	return err
 }
 
 // missingNetworkProblem names the command that restores a network. Compose refuses to use one of its own networks if

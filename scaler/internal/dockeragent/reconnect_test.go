@@ -17,7 +17,7 @@ import (
 
 func TestReconnectionKeepsAliasesAndFixedAddress(t *testing.T) {
 	env := newEngineEnv(t)
-	docker := env.engine.api()
+	docker := env.engine.API()
 	createNetwork := func(subnet string) {
 		must[client.NetworkCreateResult](t)(docker.NetworkCreate(t.Context(), env.namespace, client.NetworkCreateOptions{
 			IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix(subnet)}}},
@@ -30,7 +30,7 @@ func TestReconnectionKeepsAliasesAndFixedAddress(t *testing.T) {
 	createNetwork("10.231.7.0/24")
 	id := env.createFunction("web", nil, nil)
 	t.Cleanup(func() {
-		_ = env.engine.removeContainer(context.Background(), id)
+		_ = env.engine.RemoveContainer(context.Background(), id)
 		removeNetwork()
 	})
 	address := netip.MustParseAddr("10.231.7.77")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/composetest"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -21,8 +22,8 @@ func TestComposeGetsEveryFieldThatItReads(t *testing.T) {
 			}
 			want := composetest.Convert[compose.Inspection](t, line.Inspection)
 			want.IsJob = job.IsJob(want.Config.Labels)
-			if got := toComposeInspection(line.Inspection); !reflect.DeepEqual(*got, want) {
-				t.Fatalf("toComposeInspection() = %+v, want %+v", *got, want)
+			if got := engine.ToComposeInspection(line.Inspection); !reflect.DeepEqual(*got, want) {
+				t.Fatalf("engine.ToComposeInspection() = %+v, want %+v", *got, want)
 			}
 		}
 	})

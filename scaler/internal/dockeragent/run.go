@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -30,8 +31,8 @@ type jobRun struct {
 
 	containerID atomic.Value // a string, once the container exists; also read by the event loop
 
-	spec    *containerSpec // the container to create; nil once it exists
-	isFinal bool           // its state no longer changes; it only waits to be dropped
+	spec    *engine.ContainerSpec // the container to create; nil once it exists
+	isFinal bool                  // its state no longer changes; it only waits to be dropped
 }
 
 // retryDelay is the wait after a failed engine request.
@@ -45,7 +46,7 @@ func (r *runManager) adoptRun(state wire.LocalRun) *jobRun {
 
 // superviseRun starts the goroutine that calls advanceRun until the run is deleted. state must already be in
 // r.publishedState, which scalers watch. The caller holds r.mu.
-func (r *runManager) superviseRun(state wire.LocalRun, spec *containerSpec) *jobRun {
+func (r *runManager) superviseRun(state wire.LocalRun, spec *engine.ContainerSpec) *jobRun {
 	tracked := &jobRun{
 		name:              state.Name,
 		id:                state.ID,
@@ -88,8 +89,9 @@ func (r *runManager) publishUninspectable(ctx context.Context, tracked *jobRun, 
 		return
 	default:
 	}
-	if _, err := r.engine.listByLabels(ctx, job.AnnotationJob); err == nil {
-		r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: inspectProblem(tracked.name, inspectErr)})
+	if _, err := r.engine.ListByLabels(ctx, job.AnnotationJob); err == nil {
+		detail := engine.InspectProblem(tracked.name, inspectErr)
+		r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: detail})
 	}
 }
 
@@ -146,7 +148,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		if err := r.startContainer(ctx, ctr.ID); err != nil {
 			r.log.Warn("cannot start the container of a run", "run", name, "err", err)
 			engineRefused := ctx.Err() == nil && !client.IsErrConnectionFailed(err) && !errdefs.IsDeadlineExceeded(err)
-			if engineRefused && r.engine.isPodman.Load() { // Docker stores the error in the container; Podman does not
+			if engineRefused && r.engine.IsPodman() { // Docker stores the error in the container; Podman does not
 				return r.publishFinalState(tracked, wire.LocalRun{
 					State:       wire.LocalRunFailed,
 					EndedUnixMs: time.Now().UnixMilli(),
@@ -166,17 +168,17 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		if !expired {
 			return cmp.Or(stateRecheckDelay, timeToDeadline), false
 		}
-		if err := r.engine.stopContainer(ctx, ctr.ID, ctr.Config); err != nil && ctx.Err() == nil {
+		if err := r.engine.StopContainer(ctx, ctr.ID, ctr.Config); err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot stop a run that exceeded its deadline", "run", name, "err", err)
 			return retryDelay, false
 		}
 		tracked.wakeup.Send()
 		return 0, false
 	}
-	var tail tailBuffer
+	var tail engine.TailBuffer
 	// Docker tails by lines, not bytes. A line has at least one byte, so asking for MaxLocalRunOutputBytes
 	// lines is enough to fill tail.
-	if err := r.engine.copyLogs(ctx, &tail, ctr,
+	if err := r.engine.CopyLogs(ctx, &tail, ctr,
 		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.MaxLocalRunOutputBytes)}); err != nil {
 		if ctx.Err() != nil {
 			return 0, false
@@ -190,9 +192,9 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 // createRunContainer creates a run's container, pulling its image if necessary. It returns the delay before a
 // retry, or 0.
 func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration) {
-	name, image := tracked.name, tracked.spec.options.Config.Image
+	name, image := tracked.name, tracked.spec.Options.Config.Image
 	r.requestSlots <- struct{}{}
-	_, err := r.engine.createContainer(ctx, tracked.spec)
+	_, err := r.engine.CreateContainer(ctx, tracked.spec)
 	<-r.requestSlots
 	switch {
 	case err == nil:
@@ -202,7 +204,7 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 		r.log.Warn("cannot create the container of a run, retrying", "run", name, "err", err)
 		return retryDelay
 	case errdefs.IsNotFound(err):
-		localImage, inspectErr := r.engine.inspectImageOr(ctx, image, tracked.spec.fallbackImage)
+		localImage, inspectErr := r.engine.InspectImageOr(ctx, image, tracked.spec.FallbackImage)
 		if inspectErr != nil {
 			return retryDelay
 		}
@@ -211,9 +213,9 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 		}
 		detail := missingImageDetail(tracked.spec)
 		// A container's image is never pulled, because its name may belong to someone else in a registry.
-		if tracked.spec.fallbackImage == "" && !strings.HasPrefix(image, "sha256:") {
+		if tracked.spec.FallbackImage == "" && !strings.HasPrefix(image, "sha256:") {
 			r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: "pulling the image " + image})
-			err := r.engine.pullImage(tracked.ctx, image)
+			err := r.engine.PullImage(tracked.ctx, image)
 			if err == nil {
 				tracked.wakeup.Send()
 				return 0
@@ -235,22 +237,22 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 func (r *runManager) inspectContainer(ctx context.Context, name string) (*container.InspectResponse, error) {
 	r.requestSlots <- struct{}{}
 	defer func() { <-r.requestSlots }()
-	return r.engine.inspectContainer(ctx, name)
+	return r.engine.InspectContainer(ctx, name)
 }
 
 func (r *runManager) startContainer(ctx context.Context, id string) error {
 	r.requestSlots <- struct{}{}
 	defer func() { <-r.requestSlots }()
-	return r.engine.startContainer(ctx, id)
+	return r.engine.StartContainer(ctx, id)
 }
 
 // stopAndRemove stops a run's container gracefully if it is running, and removes it.
 func (r *runManager) stopAndRemove(ctx context.Context, c *container.InspectResponse) error {
 	var stopErr error
 	if c.State.Running || c.State.Restarting {
-		stopErr = r.engine.stopContainer(ctx, c.ID, c.Config)
+		stopErr = r.engine.StopContainer(ctx, c.ID, c.Config)
 	}
-	if err := r.engine.removeContainer(ctx, c.ID); err != nil { // also kills it if the stop failed
+	if err := r.engine.RemoveContainer(ctx, c.ID); err != nil { // also kills it if the stop failed
 		return errors.Join(stopErr, err)
 	}
 	return nil
@@ -293,16 +295,4 @@ func (r *runManager) deleteRun(tracked *jobRun) {
 	tracked.markInitialStateKnown()
 	delete(r.runs, tracked.name)
 	r.publishedState.Delete(tracked.name)
-}
-
-// tailBuffer is a writer that keeps only the last bytes written to it, up to wire.MaxLocalRunOutputBytes, the size
-// limit for a run's published output.
-type tailBuffer []byte
-
-func (b *tailBuffer) Write(p []byte) (int, error) {
-	*b = append(*b, p...)
-	if excess := len(*b) - wire.MaxLocalRunOutputBytes; excess > 0 {
-		*b = append((*b)[:0], (*b)[excess:]...)
-	}
-	return len(p), nil
 }

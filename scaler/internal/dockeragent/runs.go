@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -31,7 +32,7 @@ import (
 // takes the next step, so this process, the agent, can exit at any moment without losing a run or starting it
 // twice.
 type runManager struct {
-	engine         *engine
+	engine         *engine.Client
 	log            *slog.Logger
 	stateDir       string // see runResultsFileName; empty if nothing is saved
 	namespace      string
@@ -60,7 +61,7 @@ type runManager struct {
 	runs              map[string]*jobRun
 }
 
-func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, []string)) *runManager {
+func newRunManager(o Options, e *engine.Client, ownProjectAndNetworks func() (string, []string)) *runManager {
 	return &runManager{
 		engine:                e,
 		log:                   o.Log,
@@ -70,7 +71,7 @@ func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, [
 		ownProjectAndNetworks: ownProjectAndNetworks,
 		publishedState:        ledger.NewRuns(o.Log),
 		initialSyncDone:       make(chan struct{}),
-		requestSlots:          make(chan struct{}, maxConcurrentRequests),
+		requestSlots:          make(chan struct{}, engine.MaxConcurrentRequests),
 		functionsChanged:      notify.NewSignal(),
 		jobTemplates:          map[string]*jobTemplate{},
 		runs:                  map[string]*jobRun{},
@@ -97,7 +98,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 		return wire.LocalRun{}, localapi.ErrStopping
 	}
 	if r.engineUnreachable {
-		return wire.LocalRun{}, errEngineUnreachable
+		return wire.LocalRun{}, engine.ErrUnreachable
 	}
 	if err := r.publishedState.AdmitStart(request.Name, request.Epoch); err != nil {
 		return wire.LocalRun{}, err
@@ -155,7 +156,7 @@ func (r *runManager) CopyRunLog(ctx context.Context, w io.Writer, name string, o
 	if tracked == nil {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 	}
-	return r.engine.streamLogs(ctx, w, name, options, func(c *container.InspectResponse) bool {
+	return r.engine.StreamLogs(ctx, w, name, options, func(c *container.InspectResponse) bool {
 		_, recheckDelay := runStateOf(c, nil)
 		return c.Config.Labels[labelRunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
 	})
@@ -169,7 +170,7 @@ func (r *runManager) Run(ctx context.Context) error {
 	r.restoreResults()
 	defer r.wg.Wait()
 	defer r.setUnderLock(&r.shuttingDown, true)
-	return followWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
+	return engine.FollowWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
 }
 
 func (r *runManager) setUnderLock(flag *bool, value bool) {
@@ -183,10 +184,10 @@ func (r *runManager) setUnderLock(flag *bool, value bool) {
 func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := r.engine.detectPodman(ctx); err != nil {
+	if err := r.engine.DetectPodman(ctx); err != nil {
 		return false, err
 	}
-	stream := r.engine.subscribeEvents(ctx, time.Now()) // subscribe first, to miss nothing during the sync
+	stream := r.engine.SubscribeEvents(ctx, time.Now()) // subscribe first, to miss nothing during the sync
 	if err := r.syncAll(ctx); err != nil {
 		return false, err
 	}
@@ -195,7 +196,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 	default:
 		close(r.initialSyncDone)
 	}
-	ticker := time.NewTicker(fullSyncInterval)
+	ticker := time.NewTicker(engine.FullSyncInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -203,7 +204,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 			if e.Type == events.NetworkEventType {
 				r.wakeRunIn(e.Actor.Attributes["container"])
 			}
-			if !isContainerEventWithLabel(&e, job.AnnotationJob) {
+			if !engine.IsContainerEventWithLabel(&e, job.AnnotationJob) {
 				continue
 			}
 			if e.Actor.Attributes[labelRunID] != "" {
@@ -215,7 +216,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 				continue
 			}
 		case err := <-stream.Err:
-			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
+			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, engine.ErrStreamEnded))
 		case <-r.functionsChanged:
 		case <-ticker.C:
 		}
@@ -239,7 +240,7 @@ func (r *runManager) wakeRunIn(containerID string) {
 // syncAll lists the containers of jobs and runs, adopts unknown runs, wakes every run's goroutine and reloads
 // the jobs.
 func (r *runManager) syncAll(ctx context.Context) error {
-	containers, err := r.engine.listByLabels(ctx, job.AnnotationJob)
+	containers, err := r.engine.ListByLabels(ctx, job.AnnotationJob)
 	if err != nil {
 		return err
 	}
@@ -272,7 +273,7 @@ func (r *runManager) syncAll(ctx context.Context) error {
 	for _, tracked := range adopted {
 		select {
 		case <-tracked.initialStateKnown:
-		case <-time.After(startTimeout + 2*requestTimeout): // longer than a failed inspection and a listing
+		case <-time.After(engine.StartTimeout + 2*engine.RequestTimeout): // longer than a failed inspection and a listing
 			return fmt.Errorf("timed out reading the state of run %s", tracked.name)
 		case <-ctx.Done():
 			return ctx.Err()
@@ -304,24 +305,24 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 		var problems []string
 		if err != nil {
 			uninspectableIDs = append(uninspectableIDs, id)
-			r.log.Warn("cannot inspect the container of a job", "container", shortID(id), "err", err)
-			listed, listErr := r.engine.findListed(ctx, id, job.AnnotationJob)
+			r.log.Warn("cannot inspect the container of a job", "container", engine.ShortID(id), "err", err)
+			listed, listErr := r.engine.FindListed(ctx, id, job.AnnotationJob)
 			if listErr != nil {
 				return listErr
 			}
 			if listed == nil {
 				continue
 			}
-			problems = []string{inspectProblem(listedName(listed), err)}
+			problems = []string{engine.InspectProblem(engine.ListedName(listed), err)}
 			c = r.lastInspection(id)
 			if c == nil {
-				ignore(listed.Labels, listedName(listed), problems[0])
+				ignore(listed.Labels, engine.ListedName(listed), problems[0])
 			}
 		}
-		if c == nil || compose.Read(toComposeInspection(c)).Kind == compose.Hook {
+		if c == nil || compose.Read(engine.ToComposeInspection(c)).Kind == compose.Hook {
 			continue
 		}
-		image, err := r.engine.inspectImageOr(ctx, c.Image, c.Config.Image)
+		image, err := r.engine.InspectImageOr(ctx, c.Image, c.Config.Image)
 		if err != nil {
 			r.log.Warn("cannot inspect the image of a job", "container", c.Name, "err", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -307,7 +308,7 @@ func TestRunsOutliveAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := env.engine.createContainer(t.Context(), spec); err != nil {
+	if _, err := env.engine.CreateContainer(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}
 	env.waitExited(shortRun)
@@ -335,7 +336,7 @@ func TestRunResultsOutliveContainers(t *testing.T) {
 	shortRun := env.startRun(scaler, "brief", job.Run{})
 	recordRuns(t, scaler).waitForRun(t, shortRun, "over", hasEnded)
 	stopAgent()
-	if leftover, err := env.engine.inspectContainer(t.Context(), shortRun); err != nil || leftover != nil {
+	if leftover, err := env.engine.InspectContainer(t.Context(), shortRun); err != nil || leftover != nil {
 		t.Errorf("container after shutdown = %+v, %v; want none", leftover, err)
 	}
 	env.startAgent()
@@ -354,7 +355,7 @@ func TestRunResultsOutliveContainers(t *testing.T) {
 // waitExited waits until a container is no longer running.
 func (env *engineEnv) waitExited(name string) {
 	env.t.Helper()
-	exit := env.engine.api().ContainerWait(env.t.Context(), name,
+	exit := env.engine.API().ContainerWait(env.t.Context(), name,
 		client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
 	select {
 	case <-exit.Result:
@@ -391,7 +392,7 @@ func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 // waitForJobDependencies waits until a job depends on exactly these functions.
 func (r *runRecorder) waitForJobDependencies(t *testing.T, name string, functions ...string) {
 	t.Helper()
-	for timeout := time.After(testkit.Timeout(fullSyncInterval / 3)); ; { // a full sync would hide a missed event
+	for timeout := time.After(testkit.Timeout(engine.FullSyncInterval / 3)); ; { // a full sync would hide a missed event
 		r.mu.Lock()
 		published, exists := r.jobs[name]
 		r.mu.Unlock()

@@ -3,37 +3,19 @@ package dockeragent
 import (
 	"context"
 	"maps"
-	"os"
-	"regexp"
 	"slices"
 
-	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
-
-// containerIDPattern finds the ID of this process's own container in /proc/self/mountinfo, in the path where
-// the engine (Docker or Podman) keeps /etc/hostname. The host name itself is not reliable, because users can
-// override it.
-var containerIDPattern = regexp.MustCompile(`containers/([0-9a-f]{64})/`)
-
-// inspectSelf returns this process's own container, or nil if it does not run in a container of this engine.
-func (e *engine) inspectSelf(ctx context.Context) (*container.InspectResponse, error) {
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // absent outside Linux, which means no container
-	match := containerIDPattern.FindSubmatch(mounts)
-	if match == nil {
-		return nil, nil
-	}
-	return e.inspectContainer(ctx, string(match[1]))
-}
 
 // discoverSelf finds this process's own container, its Compose project, and the networks that functions must
 // be on. Outside a container, every network counts as reachable.
 func (d *Driver) discoverSelf(ctx context.Context) error {
 	networks, project, id := d.opts.Networks, "", ""
 	resolverID := readResolverID() // before the request, so that it is not that of a later engine
-	ownContainer, err := d.engine.inspectSelf(ctx)
+	ownContainer, err := d.engine.InspectSelf(ctx)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func newServiceContainer(info *containerInfo) *serviceContainer {
 // servicesToInspect returns the containers of Compose services that are new, changed or gone. After a reconnect,
 // events may have been lost, so it returns all.
 func (d *Driver) servicesToInspect(ctx context.Context, isFirstSyncOfConnection bool) (ids []string, err error) {
-	list, err := d.engine.listByLabels(ctx, compose.LabelService)
+	list, err := d.engine.ListByLabels(ctx, compose.LabelService)
 	if err != nil {
 		return nil, err
 	}

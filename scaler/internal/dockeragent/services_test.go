@@ -34,7 +34,7 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	recorder.WaitForWorkload(t, "redis", "a warning about a listed service", warnsAbout("early"))
 	createServiceDependingOnRedis("late")
 	recorder.WaitForWorkload(t, "redis", "a warning about a new service", warnsAbout("late"))
-	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), preexistingID,
+	must[client.ContainerRemoveResult](t)(env.engine.API().ContainerRemove(t.Context(), preexistingID,
 		client.ContainerRemoveOptions{}))
 	recorder.WaitForWorkload(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
 		return !warnsAbout("early")(w)

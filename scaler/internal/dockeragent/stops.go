@@ -6,6 +6,8 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 	"golang.org/x/sys/unix"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 )
 
 // maxShutdownSignalDelay is how long a container engine that is shutting down may take to signal all its
@@ -28,7 +30,7 @@ func (h stopHistory) recordEvent(e *events.Message) {
 	span, wasSignaled := h[id]
 	switch {
 	case e.Action == events.ActionKill && signalNumber(e.Actor.Attributes["signal"]) != unix.SIGKILL:
-		maps.DeleteFunc(h, func(_ string, old stopSpan) bool { return at.Sub(old.signaledAt) > maxStopRequestTimeout })
+		maps.DeleteFunc(h, func(_ string, old stopSpan) bool { return at.Sub(old.signaledAt) > engine.MaxStopRequestTimeout })
 		h[id] = stopSpan{signaledAt: at}
 	case e.Action == events.ActionStop && wasSignaled:
 		h[id] = stopSpan{signaledAt: span.signaledAt, stoppedAt: at}
@@ -40,7 +42,7 @@ func (h stopHistory) recordEvent(e *events.Message) {
 // estimateShutdownStart estimates when the engine, which became unreachable at now, began to shut down. Stops since
 // then may have been the engine's own.
 func (h stopHistory) estimateShutdownStart(now time.Time) time.Time {
-	windowStart := now.Add(-engineShutdownWindow)
+	windowStart := now.Add(-engine.ShutdownWindow)
 	earliestStart := windowStart
 	for _, span := range h {
 		if candidate := span.signaledAt.Add(-maxShutdownSignalDelay); span.stoppedAt.After(windowStart) &&

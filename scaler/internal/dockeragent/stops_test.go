@@ -57,10 +57,10 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		"always": env.createFunction("always", nil, stopsLikeApache(t, container.RestartPolicyAlways)),
 		"pair":   env.createFunction("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"}, nil),
 	}
-	if err := env.engine.detectPodman(t.Context()); err != nil {
+	if err := env.engine.DetectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !env.engine.isPodman.Load() { // Podman restarts at once, so the state "restarting" cannot be observed
+	if !env.engine.IsPodman() { // Podman restarts at once, so the state "restarting" cannot be observed
 		ids["loop"] = env.createFunction("loop", nil, func(c *container.Config, h *container.HostConfig) {
 			c.Env = []string{"PORT=none"}
 			h.RestartPolicy.Name = container.RestartPolicyAlways
@@ -70,12 +70,12 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
 	dockerStop := func(name string) {
-		if _, err := env.engine.api().ContainerStop(t.Context(), ids[name], client.ContainerStopOptions{}); err != nil {
+		if _, err := env.engine.API().ContainerStop(t.Context(), ids[name], client.ContainerStopOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for name, id := range ids {
-		if _, err := env.engine.api().ContainerStart(t.Context(), id, client.ContainerStartOptions{}); err != nil {
+		if _, err := env.engine.API().ContainerStart(t.Context(), id, client.ContainerStartOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if name == "loop" {

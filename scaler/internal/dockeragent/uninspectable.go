@@ -2,46 +2,20 @@ package dockeragent
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 )
-
-// findListed returns the listing of a container that has one of the labels, or nil if there is none. An error means
-// that the engine does not respond.
-func (e *engine) findListed(ctx context.Context, id string, labels ...string) (*container.Summary, error) {
-	for _, label := range labels {
-		list, err := e.listByLabels(ctx, label)
-		if err != nil {
-			return nil, err
-		}
-		if i := slices.IndexFunc(list, func(c container.Summary) bool { return c.ID == id }); i >= 0 {
-			return &list[i], nil
-		}
-	}
-	return nil, nil
-}
-
-func listedName(listed *container.Summary) string {
-	return strings.TrimPrefix(firstOrEmpty(listed.Names), "/")
-}
-
-// inspectProblem describes a container that the engine lists, but that cannot be inspected.
-func inspectProblem(name string, err error) string {
-	return fmt.Sprintf("the container %s cannot be inspected (%v); if that persists, remove it and create it again",
-		name, err)
-}
 
 // describeUninspectable returns what the listing shows of a container whose inspection has failed with inspectErr. It
 // returns nil if the container is gone, and an error if the engine does not respond.
 func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectErr error) (*containerInfo, error) {
-	listed, err := d.engine.findListed(ctx, id, labelFunction, compose.LabelService)
+	listed, err := d.engine.FindListed(ctx, id, labelFunction, compose.LabelService)
 	if listed == nil {
 		return nil, err
 	}
@@ -54,14 +28,14 @@ func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectEr
 	d.mu.Unlock()
 	info := newContainerInfo(&container.InspectResponse{
 		ID:              id,
-		Name:            "/" + listedName(listed),
+		Name:            "/" + engine.ListedName(listed),
 		Config:          &container.Config{Image: listed.Image, Labels: listed.Labels},
 		HostConfig:      &container.HostConfig{},
 		NetworkSettings: settings,
 		State:           &container.State{Status: listed.State, ExitCode: -1}, // it is not known to have completed
 	}, nil, networks)
 	info.isOnlyListed = true
-	info.problems = []string{inspectProblem(info.state.Name, inspectErr)}
+	info.problems = []string{engine.InspectProblem(info.state.Name, inspectErr)}
 	info.warnings = nil
 	return info, nil
 }
@@ -70,11 +44,11 @@ func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectEr
 // delay the events of every run at every sync.
 func (r *runManager) inspectTemplate(ctx context.Context, id string) (*container.InspectResponse, error) {
 	if !slices.Contains(r.uninspectableIDs, id) {
-		return r.engine.inspectContainer(ctx, id)
+		return r.engine.InspectContainer(ctx, id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxSyncStall)
+	ctx, cancel := context.WithTimeout(ctx, engine.MaxSyncStall)
 	defer cancel()
-	return r.engine.inspectContainer(ctx, id)
+	return r.engine.InspectContainer(ctx, id)
 }
 
 // recordInspectProblem notes whether a container could be inspected. info is nil if it is gone. A failure may be brief,

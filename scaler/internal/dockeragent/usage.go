@@ -1,17 +1,11 @@
 package dockeragent
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
@@ -24,14 +18,11 @@ const labelImageTitle, slimfaasImageTitle = "org.opencontainers.image.title", "S
 // slimfaasEntryPoints are the entry points of the images that make up an installation.
 var slimfaasEntryPoints = []string{"/edge", "/queue", "/scaler"}
 
-// maxStatsBytes limits Docker's stats response for one container.
-const maxStatsBytes = 1 << 20
-
 // listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the
 // replicas that have started. One that has become unready counts too, because it may be too busy for its health check.
 func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consumer) {
 	add := func(id string, c localapi.Consumer) {
-		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.readStats(ctx, id) }
+		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.ReadStats(ctx, id) }
 		consumers = append(consumers, c)
 	}
 	for _, id := range d.slimfaasContainerIDs(ctx) {
@@ -66,7 +57,7 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 	if project != "" {
 		labels = append(labels, compose.LabelProject+"="+project)
 	}
-	containers, err := d.engine.listByLabels(ctx, labels...)
+	containers, err := d.engine.ListByLabels(ctx, labels...)
 	if err != nil {
 		return nil // the event loop already logs an unreachable engine
 	}
@@ -82,51 +73,4 @@ func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 		}
 	}
 	return ids
-}
-
-// containerStats is the part of container.StatsResponse that the agent uses. Decoding all of it costs more.
-type containerStats struct {
-	Read time.Time `json:"read"`
-	CPU  struct {
-		Usage struct {
-			TotalNanoseconds uint64 `json:"total_usage"`
-		} `json:"cpu_usage"`
-	} `json:"cpu_stats"`
-	Memory struct {
-		Usage uint64 `json:"usage"`
-		Stats struct {
-			InactiveFileV1 uint64 `json:"total_inactive_file"`
-			InactiveFileV2 uint64 `json:"inactive_file"`
-		} `json:"stats"`
-	} `json:"memory_stats"`
-}
-
-// readStats returns a container's resource usage. Docker 20.10 takes up to a second to respond.
-func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, error) {
-	response, err := e.api().ContainerStats(ctx, id, client.ContainerStatsOptions{})
-	if err != nil {
-		return localapi.Reading{}, fmt.Errorf("getting stats of container %s: %w", shortID(id), err)
-	}
-	defer response.Body.Close()
-	var stats containerStats
-	body := io.LimitReader(response.Body, maxStatsBytes)
-	if err := json.NewDecoder(body).Decode(&stats); err != nil {
-		return localapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", shortID(id), err)
-	}
-	_, _ = io.Copy(io.Discard, body) // the connection is reused only after the end of the body
-	return localapi.Reading{
-		At:        stats.Read,
-		Memory:    stats.workingSetBytes(),
-		Processor: time.Duration(stats.CPU.Usage.TotalNanoseconds),
-	}, nil
-}
-
-// workingSetBytes returns the memory that `docker stats` shows, which excludes the inactive page cache.
-// cgroups v1 and v2 use different names for that cache.
-func (s *containerStats) workingSetBytes() int64 {
-	m := &s.Memory
-	if inactiveCacheBytes := cmp.Or(m.Stats.InactiveFileV1, m.Stats.InactiveFileV2); inactiveCacheBytes < m.Usage {
-		return int64(m.Usage - inactiveCacheBytes)
-	}
-	return int64(m.Usage)
 }

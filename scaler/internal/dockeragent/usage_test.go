@@ -1,7 +1,6 @@
 package dockeragent
 
 import (
-	"encoding/json"
 	"testing"
 	"time"
 
@@ -10,22 +9,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
-
-func TestWorkingSetExcludesInactiveCache(t *testing.T) {
-	t.Parallel()
-	for want, stats := range map[int64]map[string]uint64{
-		60: {"total_inactive_file": 40, "inactive_file": 1}, 70: {"inactive_file": 30}, 100: {"inactive_file": 101},
-	} {
-		response := container.StatsResponse{MemoryStats: container.MemoryStats{Usage: 100, Stats: stats}}
-		var decoded containerStats
-		if err := json.Unmarshal(must[[]byte](t)(json.Marshal(response)), &decoded); err != nil {
-			t.Fatal(err)
-		}
-		if got := decoded.workingSetBytes(); got != want {
-			t.Errorf("100 bytes with %v: %d, expected %d", stats, got, want)
-		}
-	}
-}
 
 func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 	env := newEngineEnv(t)

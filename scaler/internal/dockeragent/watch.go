@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -19,29 +18,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const (
-	// fullSyncInterval is the time between full syncs: listings of all containers, which catch anything that
-	// the events of the engine (Docker or Podman) missed.
-	fullSyncInterval = 30 * time.Second
-	// maxConcurrentInspects limits concurrent inspections during a full sync.
-	maxConcurrentInspects = 8
-	// maxSyncStall is how long a repeated sync waits for inspections, during which no events are handled.
-	maxSyncStall = 2 * time.Second
-
-	minBackoff = 50 * time.Millisecond
-	maxBackoff = time.Second
-
-	// engineShutdownWindow is how long an engine takes to shut down, unless a container takes longer (see
-	// stopHistory). Stops within this time before a disconnect are attributed to the engine, not to the user.
-	engineShutdownWindow = 15 * time.Second
-)
+// maxConcurrentInspects limits concurrent inspections during a full sync.
+const maxConcurrentInspects = 8
 
 // refreshLock serializes the inspections of one container, so that an old response never overwrites a newer
 // one.
@@ -60,38 +45,13 @@ func (d *Driver) Run(ctx context.Context) error {
 	d.restoredStopCauses, d.savedStartTimes = d.loadState()
 	d.mu.Unlock()
 	defer d.wg.Wait()
-	return followWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
+	return engine.FollowWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
 		d.handleDisconnect()
-		if d.socket.shouldExit(time.Now(), isDeletedSocket(d.engine.api().DaemonHost()), readResolverID()) {
+		if d.socket.shouldExit(time.Now(), isDeletedSocket(d.engine.API().DaemonHost()), readResolverID()) {
 			d.saveState(time.Now())
 			stop(errSocketReplaced)
 		}
 	})
-}
-
-// followWithReconnect calls follow until ctx is done. Each time follow returns, it calls onDisconnect and
-// backs off. The backoff is reset if follow reports that it had synced.
-func followWithReconnect(
-	ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func(),
-) error {
-	backoff := minBackoff
-	for {
-		synced, err := follow(ctx)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if synced {
-			backoff = minBackoff
-		}
-		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
-			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", backoff)
-		}
-		onDisconnect()
-		if !notify.Sleep(ctx, backoff) {
-			return context.Cause(ctx)
-		}
-		backoff = min(2*backoff, maxBackoff)
-	}
 }
 
 // handleDisconnect suspends all container actions, and arranges for the containers that the engine's shutdown
@@ -106,7 +66,7 @@ func (d *Driver) handleDisconnect() {
 	d.engineUnreachable = true
 	d.publishedState.PublishComponent(wire.LocalComponent{
 		Name:    wire.LocalEngineComponent,
-		Failure: errEngineUnreachable.Error(),
+		Failure: engine.ErrUnreachable.Error(),
 	})
 	shutdownStartedAt := d.stopHistory.estimateShutdownStart(time.Now())
 	for _, w := range d.workloads {
@@ -114,35 +74,25 @@ func (d *Driver) handleDisconnect() {
 	}
 }
 
-// engineUnreachableError gets the status of localapi.ErrStopping, so that scalers retry.
-type engineUnreachableError struct{}
-
-func (engineUnreachableError) Error() string        { return "the Docker engine does not respond" }
-func (engineUnreachableError) Is(target error) bool { return target == localapi.ErrStopping }
-
-var errEngineUnreachable error = engineUnreachableError{}
-
-var errStreamEnded = errors.New("the engine ended the stream of events")
-
 // followEvents syncs all containers, and then handles events until the connection ends. synced reports
 // whether the first sync completed.
 func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// Subscribe to events before the sync, so that nothing is missed in between.
-	if err := d.engine.detectPodman(ctx); err != nil {
+	if err := d.engine.DetectPodman(ctx); err != nil {
 		return false, err
 	}
-	stream := d.engine.subscribeEvents(ctx, time.Now())
-	execStream := d.engine.subscribeExecEvents(ctx)
-	d.networkCache.reset()
+	stream := d.engine.SubscribeEvents(ctx, time.Now())
+	execStream := d.engine.SubscribeExecEvents(ctx)
+	d.networkCache.Reset()
 	if err := d.discoverSelf(ctx); err != nil {
 		return false, err
 	}
 	if err := d.syncAll(ctx, true); err != nil {
 		return false, err
 	}
-	syncTicker := time.NewTicker(fullSyncInterval)
+	syncTicker := time.NewTicker(engine.FullSyncInterval)
 	defer syncTicker.Stop()
 	saveTicker := notify.NewTicker(saveInterval)
 	defer saveTicker.Stop()
@@ -155,17 +105,17 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 				return true, err
 			}
 		case err := <-stream.Err:
-			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
+			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, engine.ErrStreamEnded))
 		case e := <-execStream.Messages:
 			d.handleExecEvent(ctx, &e)
 		case err := <-execStream.Err:
-			return true, fmt.Errorf("following the engine's exec events: %w", errors.Join(err, errStreamEnded))
+			return true, fmt.Errorf("following the engine's exec events: %w", errors.Join(err, engine.ErrStreamEnded))
 		case <-syncTicker.C:
 			if err := d.syncAll(ctx, false); err != nil {
 				return true, err
 			}
 		case <-saveTicker.C:
-			d.saveState(time.Now().Add(-engineShutdownWindow))
+			d.saveState(time.Now().Add(-engine.ShutdownWindow))
 		}
 	}
 }
@@ -194,7 +144,7 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 			} else if isTerminationSignal(signal, w.containers[id]) {
 				w.planner.RecordTerminationSignal(id, at)
 			}
-		case podmanEventCleanup:
+		case engine.PodmanEventCleanup:
 			w.planner.RecordCleanupEvent(time.Now(), id, at)
 		case events.ActionStop:
 			w.planner.RecordStopEvent(time.Now(), id, at)
@@ -210,9 +160,9 @@ func (d *Driver) needsRefresh(id string, e *events.Message) bool {
 	if e.Type != events.NetworkEventType {
 		isHealthEvent := strings.HasPrefix(string(e.Action), string(events.ActionHealthStatus))
 		if known := d.services[id]; isHealthEvent && known != nil && !known.AwaitsHealth {
-			return isContainerEventWithLabel(e, labelFunction) // Podman reports every check
+			return engine.IsContainerEventWithLabel(e, labelFunction) // Podman reports every check
 		}
-		return isContainerEventWithLabel(e, labelFunction) || isServiceContainer(e.Actor.Attributes)
+		return engine.IsContainerEventWithLabel(e, labelFunction) || isServiceContainer(e.Actor.Attributes)
 	}
 	// Every container start causes a network event. Such an event matters only if it changes the addresses of a
 	// running container, or may have fixed a configuration problem.
@@ -276,7 +226,7 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 
 	info, err := d.inspect(ctx, id)
 	if err != nil && ctx.Err() == nil {
-		d.opts.Log.Warn("cannot inspect container", "container", shortID(id), "err", err)
+		d.opts.Log.Warn("cannot inspect container", "container", engine.ShortID(id), "err", err)
 		info, err = d.describeUninspectable(ctx, id, err)
 	}
 	if err == nil && (info == nil || info.state.Status == plan.Removing) {
@@ -407,7 +357,7 @@ func (d *Driver) isManagedFunction(info *containerInfo) bool {
 
 // syncAll lists all function containers and refreshes those that may have changed.
 func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) error {
-	list, err := d.engine.listByLabels(ctx, labelFunction)
+	list, err := d.engine.ListByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
@@ -432,7 +382,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	})
 	var stalled <-chan time.Time
 	if !isFirstSyncOfConnection {
-		stalled = time.After(maxSyncStall)
+		stalled = time.After(engine.MaxSyncStall)
 	}
 	select {
 	case <-refreshed:

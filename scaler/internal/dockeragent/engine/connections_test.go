@@ -1,4 +1,4 @@
-package dockeragent
+package engine
 
 import (
 	"encoding/json"
@@ -65,15 +65,15 @@ func connectionsOfTwoMeasurements(t *testing.T, listener net.Listener) int {
 	}
 	server.Start()
 	defer server.Close()
-	e := must[*engine](t)(newEngine(listener.Addr().Network() + "://" + listener.Addr().String()))
-	defer e.close()
+	e := must[*Client](t)(New(listener.Addr().Network() + "://" + listener.Addr().String()))
+	defer e.Close()
 
 	for range roundIsComplete {
 		var wg sync.WaitGroup
 		for range maxIdleConnections {
 			wg.Go(func() {
-				if got, err := e.readStats(t.Context(), "shop"); err != nil || got != want {
-					t.Errorf("readStats() = %+v, %v; want %+v", got, err, want)
+				if got, err := e.ReadStats(t.Context(), "shop"); err != nil || got != want {
+					t.Errorf("ReadStats() = %+v, %v; want %+v", got, err, want)
 				}
 			})
 		}

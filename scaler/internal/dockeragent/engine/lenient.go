@@ -1,4 +1,4 @@
-package dockeragent
+package engine
 
 import (
 	"bytes"
@@ -28,13 +28,13 @@ func mayBeDecodingError(err error) bool {
 }
 
 // getJSON decodes the response to a GET request for path, which includes the API version.
-func (e *engine) getJSON(ctx context.Context, path string, into any) error {
+func (e *Client) getJSON(ctx context.Context, path string, into any) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+client.DummyHost+path, nil)
 	if err != nil {
 		return err
 	}
 	transport := &http.Transport{
-		DialContext:       func(context.Context, string, string) (net.Conn, error) { return e.api().Dialer()(ctx) },
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return e.API().Dialer()(ctx) },
 		DisableKeepAlives: true,
 	}
 	response, err := transport.RoundTrip(request)
@@ -48,9 +48,9 @@ func (e *engine) getJSON(ctx context.Context, path string, into any) error {
 	return json.NewDecoder(response.Body).Decode(into)
 }
 
-func (e *engine) versionedPath(path string) string { return "/v" + e.api().ClientVersion() + path }
+func (e *Client) versionedPath(path string) string { return "/v" + e.API().ClientVersion() + path }
 
-func (e *engine) inspectLeniently(ctx context.Context, id string) (inspected container.InspectResponse, err error) {
+func (e *Client) inspectLeniently(ctx context.Context, id string) (inspected container.InspectResponse, err error) {
 	var encoded json.RawMessage
 	if err := e.getJSON(ctx, e.versionedPath("/containers/"+url.PathEscape(id)+"/json"), &encoded); err != nil {
 		return inspected, err
@@ -60,7 +60,7 @@ func (e *engine) inspectLeniently(ctx context.Context, id string) (inspected con
 }
 
 // listLeniently lists containers. Of one that cannot be decoded, it returns only what identifies it.
-func (e *engine) listLeniently(ctx context.Context, filters client.Filters) ([]container.Summary, error) {
+func (e *Client) listLeniently(ctx context.Context, filters client.Filters) ([]container.Summary, error) {
 	encodedFilters, err := json.Marshal(filters)
 	if err != nil {
 		return nil, err
