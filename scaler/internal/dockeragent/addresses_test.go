@@ -36,8 +36,8 @@ func TestAddressesOnSharedNetworksArePublishedUntilExit(t *testing.T) {
 		shop.State.Status = status
 		w := &workload{containers: map[string]*containerInfo{"shop": newContainerInfo(shop, nil, shared)}}
 		replica := w.replicaToWire(plan.Replica{ID: "shop", Phase: plan.Stopping})
-		if run, _ := runStateOf(shop, shared); replica.Addresses != want || run.Addresses != want {
-			t.Errorf("%s: a replica has %q and a run %q, want %q", status, replica.Addresses, run.Addresses, want)
+		if replica.Addresses != want {
+			t.Errorf("%s: a replica has %q, want %q", status, replica.Addresses, want)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -39,15 +40,15 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	// List the clones afresh, because the agent may not have observed one that it created a moment ago.
-	clones, err := d.engine.ListByLabels(ctx, labelCloneOf)
+	clones, err := d.engine.ListByLabels(ctx, label.CloneOf)
 	if err != nil {
 		return err
 	}
-	runs, err := d.engine.ListByLabels(ctx, labelRunID)
+	runs, err := d.engine.ListByLabels(ctx, label.RunID)
 	if err != nil {
 		return err
 	}
-	hasSavedResult, err := d.runs.saveResults()
+	hasSavedResult, err := d.runs.SaveResults()
 	if err != nil {
 		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
 	}
@@ -56,7 +57,7 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	})
 	var idsToRemove []string
 	for _, c := range append(clones, runs...) {
-		if inNamespace(c.Labels, d.opts.Namespace) {
+		if label.InNamespace(c.Labels, d.opts.Namespace) {
 			idsToRemove = append(idsToRemove, c.ID)
 		}
 	}
@@ -104,27 +105,27 @@ func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer)
 		return err
 	}
 	defer e.Close()
-	functionContainers, err := e.ListByLabels(ctx, labelFunction)
+	functionContainers, err := e.ListByLabels(ctx, label.Function)
 	if err != nil {
 		return err
 	}
-	runs, err := e.ListByLabels(ctx, labelRunID)
+	runs, err := e.ListByLabels(ctx, label.RunID)
 	if err != nil {
 		return err
 	}
 	hasOriginal := map[workloadKey]bool{}
 	for _, c := range functionContainers {
-		if c.Labels[labelCloneOf] == "" && len(c.Names) > 0 {
-			hasOriginal[workloadKey{c.Labels[compose.LabelProject], functionName(c.Labels, c.Names[0][1:])}] = true
+		if c.Labels[label.CloneOf] == "" && len(c.Names) > 0 {
+			hasOriginal[workloadKey{c.Labels[compose.LabelProject], label.ShortName(c.Labels, c.Names[0][1:])}] = true
 		}
 	}
 	agentKilled := agentWasKilled(ctx, o.StateDir)
 	shouldRemove := func(c container.Summary) bool {
-		return removeEverything || agentKilled && inNamespace(c.Labels, cmp.Or(o.Namespace, defaultNamespace))
+		return removeEverything || agentKilled && label.InNamespace(c.Labels, cmp.Or(o.Namespace, label.DefaultNamespace))
 	}
 	var ids []string
 	for _, c := range functionContainers {
-		if clonedFunction := c.Labels[labelCloneOf]; clonedFunction != "" &&
+		if clonedFunction := c.Labels[label.CloneOf]; clonedFunction != "" &&
 			(shouldRemove(c) || !hasOriginal[workloadKey{c.Labels[compose.LabelProject], clonedFunction}]) {
 			ids = append(ids, c.ID)
 		}

@@ -15,13 +15,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
-
-// composeNumberBase is added to the Compose container number of a clone (a copy of a user's container that
-// serves as an extra replica), to keep it far above the numbers that Compose assigns.
-const composeNumberBase = 1000
 
 // unclonableReason returns why a container cannot be cloned, or "" if it can.
 func (info *containerInfo) unclonableReason() string {
@@ -46,12 +43,12 @@ func (info *containerInfo) unclonableReason() string {
 func (info *containerInfo) cloneSpec(name string, replicaNumber int) *engine.ContainerSpec {
 	spec := engine.SpecFromContainer(info.inspected, name)
 	labels := spec.Options.Config.Labels
-	labels[labelCloneOf], labels[labelCloneNumber] = info.functionName, strconv.Itoa(replicaNumber)
+	labels[label.CloneOf], labels[label.CloneNumber] = info.functionName, strconv.Itoa(replicaNumber)
 	if info.project != "" { // Mark the clone as one-off, so that Compose does not manage it.
 		labels[compose.LabelProject], labels[compose.LabelService] = info.project, info.labels[compose.LabelService]
-		labels[compose.LabelOneOff], labels[compose.LabelNumber] = "True", strconv.Itoa(composeNumberBase+replicaNumber)
+		labels[compose.LabelOneOff], labels[compose.LabelNumber] = "True", strconv.Itoa(label.ComposeNumberBase+replicaNumber)
 	}
-	labels[labelSettingsHash] = settingsHash(spec)
+	labels[label.SettingsHash] = settingsHash(spec)
 	return spec
 }
 
@@ -59,7 +56,7 @@ func (info *containerInfo) cloneSpec(name string, replicaNumber int) *engine.Con
 func settingsHash(c *engine.ContainerSpec) string {
 	config := *c.Options.Config
 	config.Labels = maps.Clone(config.Labels)
-	for _, perCloneLabel := range []string{labelSettingsHash, labelCloneNumber, compose.LabelNumber} {
+	for _, perCloneLabel := range []string{label.SettingsHash, label.CloneNumber, compose.LabelNumber} {
 		delete(config.Labels, perCloneLabel)
 	}
 	if slices.Contains(config.Env, "container=podman") { // Podman adds HOME once a container has run

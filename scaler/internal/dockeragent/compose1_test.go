@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -124,7 +125,7 @@ func TestStartDuringCompose1DeploymentDoesNotRelyOnEvents(t *testing.T) {
 	running.Config.Labels[compose.LabelVersion] = "1.29.2"
 	running.Created = engineTime()
 	running.State.StartedAt = engineTime()
-	delete(running.Config.Labels, labelFunction)
+	delete(running.Config.Labels, label.Function)
 	completed := *running
 	completed.State = &container.State{Status: container.StateExited, StartedAt: running.State.StartedAt}
 	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {

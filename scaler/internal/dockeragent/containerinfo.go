@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -96,8 +97,8 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	info := &containerInfo{
 		compose:      compose.Read(engine.ToComposeInspection(c)),
 		project:      labels[compose.LabelProject],
-		functionName: functionName(labels, name),
-		namespace:    cmp.Or(labels[labelNamespace], defaultNamespace),
+		functionName: label.ShortName(labels, name),
+		namespace:    cmp.Or(labels[label.Namespace], label.DefaultNamespace),
 		networkOwner: networkOwner,
 		labels:       labels,
 		createdAt:    engine.ParseTime(c.Created),
@@ -108,8 +109,8 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	info.state = plan.Container{
 		ID:               c.ID,
 		Name:             name,
-		IsClone:          labels[labelCloneOf] != "",
-		SettingsHash:     labels[labelSettingsHash],
+		IsClone:          labels[label.CloneOf] != "",
+		SettingsHash:     labels[label.SettingsHash],
 		Status:           toPlanStatus(c.State),
 		StartedAt:        engine.ParseTime(c.State.StartedAt),
 		ExitedAt:         engine.ParseTime(c.State.FinishedAt),
@@ -122,7 +123,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	}
 	info.state.CreatedAt = info.createdAt
 	info.state.IsFromCompose1 = info.compose.IsFromCompose1
-	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[compose.LabelNumber], "1"))
+	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[label.CloneNumber], labels[compose.LabelNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
 	}
@@ -250,7 +251,8 @@ const maxHealthOutputBytes = 200
 
 // pausesToSleep reports whether the container is paused rather than stopped when it sleeps.
 func (info *containerInfo) pausesToSleep() bool {
-	if owner := info.networkOwner; owner != nil && isFunction(owner.Config.Labels) && !asksToPause(owner.Config.Labels) {
+	owner := info.networkOwner
+	if owner != nil && function.IsFunction(owner.Config.Labels) && !asksToPause(owner.Config.Labels) {
 		return false // it would lose its network when the owner stops
 	}
 	return asksToPause(info.labels)

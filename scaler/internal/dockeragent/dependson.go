@@ -209,5 +209,5 @@ func (d *Driver) republishAll() {
 	for _, w := range d.workloads {
 		d.publishWorkload(w)
 	}
-	d.runs.functionsChanged.Send()
+	d.runs.RequestSync()
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -28,7 +29,7 @@ func TestDependsOnIsFollowedThroughAllServicesButSlimFaas(t *testing.T) {
 		between := containerOnNetwork("wiki", "between", "proxy")
 		between.Config.Image = image
 		between.Config.Labels[compose.LabelDependsOn] = "db:service_healthy:false"
-		delete(between.Config.Labels, labelFunction)
+		delete(between.Config.Labels, label.Function)
 		d := newInertDriver(t)
 		observe(d, app, containerOnNetwork("wiki", "db", "own"), between)
 		if got := d.publishedState.Workload("app").Annotations[function.AnnotationDependsOn]; got != want {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -102,7 +103,7 @@ func (p *deployment) create(service, dependsOn string) {
 	c.Config.Labels[compose.LabelOneOff] = "False"
 	c.Config.Labels[compose.LabelVersion] = p.version
 	if !strings.HasPrefix(service, "web") && service != "db" {
-		delete(c.Config.Labels, labelFunction)
+		delete(c.Config.Labels, label.Function)
 	}
 	c.State = &container.State{Status: container.StateCreated}
 	p.containers[service] = c
@@ -569,7 +570,7 @@ func TestFirstStartDoesNotRelyOnEvents(t *testing.T) {
 	app.State = &container.State{Status: container.StateCreated}
 	running := containerOnNetwork("wiki", "migrate", "own")
 	running.State.StartedAt = engineTime()
-	delete(running.Config.Labels, labelFunction)
+	delete(running.Config.Labels, label.Function)
 	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
 		switch id := path.Base(path.Dir(r.URL.Path)); {
 		case r.Method == http.MethodPost:

@@ -11,10 +11,6 @@
 //
 // A starting agent treats every running container as wanted. It stores only what the engine does not show; see
 // savedState.
-//
-// A job run's container is started only from the state "created", so a finished run is never repeated, and the engine
-// retries its failures (on-failure:N). A run that is stopped from outside fails only after 15 s, because the engine may
-// be restarting.
 package dockeragent
 
 import (
@@ -31,16 +27,16 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-const defaultNamespace = "default"
 
 // Options configures a Driver. Only Log is required.
 type Options struct {
@@ -63,7 +59,7 @@ type Driver struct {
 	opts             Options
 	engine           *engine.Client
 	publishedState   *ledger.Functions // what scalers watch; written only under mu
-	runs             *runManager
+	runs             *runs.Manager
 	networks         []string      // networks shared with the edges; nil means all
 	ownProject       string        // the agent's own Compose project, if any
 	ownContainerID   string        // ID of the agent's own container, if any
@@ -122,7 +118,7 @@ type workload struct {
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
 func New(o Options) (*Driver, error) {
-	o.Namespace = cmp.Or(o.Namespace, defaultNamespace)
+	o.Namespace = cmp.Or(o.Namespace, label.DefaultNamespace)
 	engineClient, err := engine.New(o.Host)
 	if err != nil {
 		return nil, err
@@ -155,21 +151,14 @@ func New(o Options) (*Driver, error) {
 	if err := d.loadNames(); err != nil {
 		return nil, err
 	}
-	d.runs = newRunManager(o, engineClient, func() (string, []string) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return d.ownProject, d.networks
+	d.runs = runs.NewManager(runs.Options{
+		Engine:    engineClient,
+		Agent:     d,
+		Log:       o.Log,
+		StateDir:  o.StateDir,
+		Namespace: o.Namespace,
+		Jobs:      o.Jobs,
 	})
-	d.runs.nameJobs = d.nameJobs
-	d.runs.functionDependencies = func(ctx context.Context, labels map[string]string, dependsOn []string) []string {
-		select {
-		case <-d.initialSyncDone: // no function is known before the first sync
-		case <-ctx.Done():
-		}
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		return d.serviceGraph().dependenciesOfTask(labels, dependsOn)
-	}
 	return d, nil
 }
 
@@ -268,7 +257,7 @@ func (d *Driver) reconcile(w *workload) {
 		w.planner.PausesToSleep = primary.pausesToSleep()
 		w.planner.UnclonableReason = primary.unclonableReason()
 		if w.hasClone() { // the hash is expensive, and only clones are compared with it
-			w.planner.SettingsHash = primary.cloneSpec("", 0).Options.Config.Labels[labelSettingsHash]
+			w.planner.SettingsHash = primary.cloneSpec("", 0).Options.Config.Labels[label.SettingsHash]
 		}
 	}
 	now := time.Now()
@@ -367,7 +356,7 @@ func (d *Driver) executeAction(
 		return id, err
 	}
 	// As a last safeguard, touch only containers of functions, and remove only clones.
-	if target == nil || !isFunction(target.labels) || a.Kind == plan.Remove && !target.state.IsClone {
+	if target == nil || !function.IsFunction(target.labels) || a.Kind == plan.Remove && !target.state.IsClone {
 		return a.ID, errors.New("the container is not managed by SlimFaas")
 	}
 	switch a.Kind {

@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -79,7 +80,7 @@ func (env *engineEnv) cloneIDs() []string {
 	list := must[client.ContainerListResult](env.t)(
 		env.engine.API().ContainerList(env.t.Context(), client.ContainerListOptions{
 			All:     true,
-			Filters: client.Filters{}.Add("label", labelNamespace+"="+env.namespace, labelCloneOf),
+			Filters: client.Filters{}.Add("label", label.Namespace+"="+env.namespace, label.CloneOf),
 		}))
 	var ids []string
 	for i := range list.Items {
@@ -175,7 +176,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	dockerStart(env.createFunction("pair", twoReplicaLabels, nil))
 	recorder.WaitForWorkload(t, "pair", "a clone in addition to the container that the user started", hasReadyReplicas(2))
 	dockerStart(env.createFunction("further", map[string]string{
-		"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelCloneNumber: "7",
+		"SlimFaas/ReplicasAtStart": "2", label.App: "pair", label.CloneNumber: "7",
 	}, nil))
 	recorder.WaitForWorkload(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
 		return hasReadyReplicas(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
@@ -267,7 +268,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 		}
 	})
 	cloneSettingsHash := func() string {
-		return newContainerInfo(env.inspect(id), nil, nil).cloneSpec("", 0).Options.Config.Labels[labelSettingsHash]
+		return newContainerInfo(env.inspect(id), nil, nil).cloneSpec("", 0).Options.Config.Labels[label.SettingsHash]
 	}
 	hashBeforeStart := cloneSettingsHash()
 	env.startAgent()
@@ -390,7 +391,7 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 		h.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: t.TempDir(), Target: "/data"}}
 	})
 	env.createFunction("twice", map[string]string{compose.LabelProject: "one"}, nil)
-	env.createFunction("twin", map[string]string{labelApp: "twice", compose.LabelProject: "two"}, nil)
+	env.createFunction("twin", map[string]string{label.App: "twice", compose.LabelProject: "two"}, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)
@@ -502,7 +503,7 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 // The API can act only on functions, whatever name it is given.
 func TestAPICannotReachOtherContainers(t *testing.T) {
 	env := newEngineEnv(t)
-	id := env.createFunction("private", map[string]string{labelFunction: "false"}, nil)
+	id := env.createFunction("private", map[string]string{label.Function: "false"}, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.StartRecorder(t, scaler)

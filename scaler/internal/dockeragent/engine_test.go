@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -58,7 +59,7 @@ func newEngineEnv(t *testing.T) *engineEnv {
 		defer e.Close()
 		remaining, err := e.API().ContainerList(context.Background(), client.ContainerListOptions{
 			All:     true,
-			Filters: client.Filters{}.Add("label", labelNamespace+"="+env.namespace),
+			Filters: client.Filters{}.Add("label", label.Namespace+"="+env.namespace),
 		})
 		if err != nil {
 			t.Error(err)
@@ -80,7 +81,7 @@ func (env *engineEnv) createFunction(
 	env.t.Helper()
 	config := &container.Config{
 		Image:  testImage,
-		Labels: map[string]string{labelFunction: "true", labelNamespace: env.namespace, labelApp: name},
+		Labels: map[string]string{label.Function: "true", label.Namespace: env.namespace, label.App: name},
 	}
 	maps.Copy(config.Labels, labels)
 	hostConfig := &container.HostConfig{}

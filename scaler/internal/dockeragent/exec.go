@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
@@ -29,7 +30,7 @@ type execSession struct {
 func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	execID := e.Actor.Attributes["execID"]
 	if execID == "" { // Podman
-		if engine.IsContainerEventWithLabel(e, labelFunction) {
+		if engine.IsContainerEventWithLabel(e, label.Function) {
 			d.refreshContainer(ctx, e.Actor.ID, false, nil)
 			d.syncExecs(ctx)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -65,20 +66,20 @@ func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 
 func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
 	t.Parallel()
-	const onDB, label = "db:service_healthy:false", function.AnnotationDependsOn
+	const onDB, dependsOn = "db:service_healthy:false", function.AnnotationDependsOn
 	for name, c := range map[string]struct {
 		labels   map[string]string
 		wantBusy bool
 	}{
 		"depends_on":           {map[string]string{compose.LabelDependsOn: onDB}, true},
-		"not a function":       {map[string]string{compose.LabelDependsOn: onDB, labelFunction: "false"}, true},
-		"the label":            {map[string]string{label: "db"}, true},
-		"a qualified name":     {map[string]string{label: "db.wiki", compose.LabelProject: "shop"}, true},
+		"not a function":       {map[string]string{compose.LabelDependsOn: onDB, label.Function: "false"}, true},
+		"the label":            {map[string]string{dependsOn: "db"}, true},
+		"a qualified name":     {map[string]string{dependsOn: "db.wiki", compose.LabelProject: "shop"}, true},
 		"no dependency":        {nil, false},
 		"another project":      {map[string]string{compose.LabelDependsOn: onDB, compose.LabelProject: "shop"}, false},
-		"another installation": {map[string]string{label: "db", labelNamespace: "staging"}, false},
-		"a clone":              {map[string]string{compose.LabelDependsOn: onDB, labelCloneOf: "app"}, false},
-		"a job run":            {map[string]string{compose.LabelDependsOn: onDB, labelRunID: "1"}, false},
+		"another installation": {map[string]string{dependsOn: "db", label.Namespace: "staging"}, false},
+		"a clone":              {map[string]string{compose.LabelDependsOn: onDB, label.CloneOf: "app"}, false},
+		"a job run":            {map[string]string{compose.LabelDependsOn: onDB, label.RunID: "1"}, false},
 	} {
 		d := newInertDriver(t)
 		d.hasSynced = true

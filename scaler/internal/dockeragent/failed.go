@@ -8,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -45,17 +46,17 @@ func (d *Driver) failedFor(w *workload) []string {
 }
 
 // updateLenientJobs records which jobs do not wait for a dependency that has failed. The caller holds d.mu.
-func (d *Driver) updateLenientJobs(jobs []*jobTemplate) {
+func (d *Driver) updateLenientJobs(jobs []*runs.Template) {
 	lenient := map[string][]string{}
 	for _, t := range jobs {
-		if len(t.composeDependencies) == 0 {
+		if len(t.ComposeDependencies) == 0 {
 			continue
 		}
-		g, labels := d.serviceGraph(), t.sourceContainer.Config.Labels
-		needs := g.needsOf(g.key(labels[compose.LabelProject], labels[compose.LabelService]), t.configuration.DependsOn)
-		for _, name := range t.composeDependencies {
+		g, labels := d.serviceGraph(), t.SourceContainer.Config.Labels
+		needs := g.needsOf(g.key(labels[compose.LabelProject], labels[compose.LabelService]), t.Configuration.DependsOn)
+		for _, name := range t.ComposeDependencies {
 			if needs[name] != compose.NeedsReady {
-				lenient[name] = append(lenient[name], job.FunctionKeyPrefix+t.name)
+				lenient[name] = append(lenient[name], job.FunctionKeyPrefix+t.Name)
 				slices.Sort(lenient[name])
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -49,7 +51,7 @@ func TestOnlyPlainEntriesStopWaitingForFailedDependency(t *testing.T) {
 		}
 		between := containerOnNetwork("wiki", "between", "own")
 		between.Config.Labels[compose.LabelDependsOn] = c.between
-		delete(between.Config.Labels, labelFunction)
+		delete(between.Config.Labels, label.Function)
 		d := newInertDriver(t)
 		observe(d, app, between, databaseWithHealth(container.Unhealthy))
 		if c.isRemembered {
@@ -98,10 +100,14 @@ func TestJobWithPlainEntryStopsWaitingForFailedDependency(t *testing.T) {
 	t.Parallel()
 	for condition, want := range map[string]string{"service_started": "job/app", "service_healthy": ""} {
 		source := appContainer(0, "db:"+condition+":false", false)
-		delete(source.Config.Labels, labelFunction)
+		delete(source.Config.Labels, label.Function)
 		d := newInertDriver(t)
 		observe(d, source, databaseWithHealth(container.Unhealthy))
-		d.updateLenientJobs([]*jobTemplate{{name: "app", sourceContainer: source, composeDependencies: []string{"db"}}})
+		d.updateLenientJobs([]*runs.Template{{
+			Name:                "app",
+			SourceContainer:     source,
+			ComposeDependencies: []string{"db"},
+		}})
 		if got := strings.Join(d.publishedState.Workload("db").FailedFor, " "); got != want {
 			t.Errorf("%s: it has failed for %q, want %q", condition, got, want)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -43,7 +44,7 @@ func runningContainerFixture() *container.InspectResponse {
 		Name:            "/shop",
 		HostConfig:      &container.HostConfig{},
 		NetworkSettings: &container.NetworkSettings{Networks: map[string]*network.EndpointSettings{"bridge": {}}},
-		Config:          &container.Config{Labels: map[string]string{labelFunction: "true"}, StopSignal: "SIGWINCH"},
+		Config:          &container.Config{Labels: map[string]string{label.Function: "true"}, StopSignal: "SIGWINCH"},
 		State:           &container.State{Status: container.StateRunning, StartedAt: startedAt},
 	}
 }
@@ -75,7 +76,7 @@ func (fixture eventFixture) sendEvents(id string, age time.Duration, actions str
 			attributes["signal"] = signal
 		}
 		if id == "shop" {
-			attributes[labelFunction] = "true"
+			attributes[label.Function] = "true"
 		}
 		fixture.handleEvent(canceled, events.Message{
 			Type:     events.ContainerEventType,

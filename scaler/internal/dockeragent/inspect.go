@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -37,16 +38,16 @@ func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error)
 // keepApartFromNamesake gives a container its capitals back, and so an invalid name, if it would otherwise become a
 // replica of another service in its project.
 func (d *Driver) keepApartFromNamesake(ctx context.Context, info *containerInfo) error {
-	declared := declaredName(info.labels, info.state.Name)
+	declared := label.DeclaredName(info.labels, info.state.Name)
 	if declared == info.functionName {
 		return nil
 	}
-	list, err := d.engine.ListByLabels(ctx, labelFunction)
+	list, err := d.engine.ListByLabels(ctx, label.Function)
 	for i := range list {
 		labels := list[i].Labels
-		other := declaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))
+		other := label.DeclaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))
 		isNamesake := other != declared && strings.EqualFold(other, declared)
-		if isNamesake && labels[compose.LabelProject] == info.project && labels[labelCloneOf] == "" {
+		if isNamesake && labels[compose.LabelProject] == info.project && labels[label.CloneOf] == "" {
 			info.functionName = declared
 		}
 	}

@@ -11,11 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,10 +25,8 @@ func newInertDriver(t *testing.T) *Driver {
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	d.rootCtx = canceled
-	d.runs.rootCtx = canceled
 	d.engineUnreachable = false
 	t.Cleanup(d.wg.Wait)
-	t.Cleanup(d.runs.wg.Wait)
 	return d
 }
 
@@ -94,70 +90,18 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	testkit.CompareGolden(t, "functions.txt", string(text))
 }
 
-// Scalers of other releases read these events about jobs and their runs, so their JSON must not change.
-func TestRunJSONIsStable(t *testing.T) {
-	t.Parallel()
-	r := newInertDriver(t).runs
-	r.stateDir = "testdata/state"
-	r.restoreResults()
-	configuration, _ := job.Configuration{Image: "image"}.Complete()
-	setJobs := func(jobs job.Configurations) {
-		r.configuredJobs = jobs
-		if err := r.loadJobs(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	setJobs(job.Configurations{"report": configuration})
-	watcher := r.WatchRuns()
-	defer r.UnwatchRuns(watcher)
-	// First holds the events of the initial snapshot, and the channel Next those that follow.
-	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
-	setJobs(r.configuredJobs) // no change, so no event
-	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")
-	name := job.RunName("report", id)
-	request := wire.LocalRunStart{Name: name, ID: id.String(), Job: "report", Epoch: 5, Run: []byte(`{}`)}
-	if _, err := r.StartRun(request); err != nil {
-		t.Fatal(err)
-	}
-	r.wg.Wait()
-	for range 2 {
-		r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
-	}
-	r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
-	existingRun, err := r.StartRun(request)
-	text, _ := json.Marshal(existingRun)
-	fmt.Fprintf(transcript, "%s %v\n", text, err)
-	r.deleteRun(r.runs[name])
-	setJobs(nil)
-	for len(watcher.Next) > 0 {
-		transcript.Write(<-watcher.Next)
-	}
-	testkit.CompareGolden(t, "runs.txt", transcript.String())
-}
-
-// Other releases write and read these files. Loading and saving them must reproduce the same bytes.
+// Other releases write and read this file. Loading and saving it must reproduce the same bytes.
 func TestStateFileJSONIsStable(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
 	d.opts.StateDir = "testdata/state"
-	d.runs.stateDir = "testdata/state"
 	d.restoredStopCauses, _ = d.loadState()
-	d.runs.restoreResults()
 	for _, name := range []string{"shop", "task", "web"} {
 		d.updateContainer(name, exitedContainer(name), true)
 	}
 	stateDir := t.TempDir()
 	d.opts.StateDir = stateDir
-	d.runs.stateDir = stateDir
 	d.saveState(time.Now())
-	if savedRuns, err := d.runs.saveResults(); err != nil || len(savedRuns) != 1 || !savedRuns["report-1"] {
-		t.Errorf("saveResults() = %v, %v", savedRuns, err)
-	}
-	for _, name := range []string{"ends.json", "stopped.json"} { // results of job runs, stopped containers
-		written, err := os.ReadFile(filepath.Join(stateDir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		testkit.CompareGolden(t, "state/"+name, string(written))
-	}
+	written := must[[]byte](t)(os.ReadFile(filepath.Join(stateDir, "stopped.json")))
+	testkit.CompareGolden(t, "state/stopped.json", string(written))
 }

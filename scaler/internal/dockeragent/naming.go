@@ -65,7 +65,7 @@ func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 	defer d.mu.Unlock()
 	d.names.Settle(claim.Function, claim.Granted)
 	d.applyNames()
-	d.runs.functionsChanged.Send() // the name may be a job's
+	d.runs.RequestSync() // the name may be a job's
 }
 
 // ReleaseName implements localapi.Names.
@@ -77,6 +77,6 @@ func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err err
 		return "", localapi.ErrUnknownFunction
 	}
 	d.applyNames()
-	d.runs.functionsChanged.Send() // the name may be a job's
+	d.runs.RequestSync() // the name may be a job's
 	return project, err
 }

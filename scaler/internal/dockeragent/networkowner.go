@@ -27,7 +27,7 @@ func (info *containerInfo) checkNetworkOwner() {
 	if info.hasProcess() && engine.ParseTime(owner.State.StartedAt).After(info.state.StartedAt) {
 		info.addWarning("it lost its network when %s was restarted; run: docker restart %s", ownerName, info.state.Name)
 	}
-	if isFunction(owner.Config.Labels) && isTrusted(owner.Config.Labels) && !isTrusted(info.labels) {
+	if function.IsFunction(owner.Config.Labels) && isTrusted(owner.Config.Labels) && !isTrusted(info.labels) {
 		info.addWarning("it is an internal caller, because it uses the address of %s; give that function the label %s: "+
 			"Untrusted too", ownerName, function.AnnotationDefaultTrust)
 	}

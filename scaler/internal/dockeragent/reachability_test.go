@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -49,7 +50,7 @@ func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
 		p.app.Config.Labels[compose.LabelDependsOn] = "db:service_started:false"
 		p.worker.Config.Labels[compose.LabelDependsOn] = "db:service_started:false"
 		p.worker.State.Status = container.StateExited
-		delete(p.worker.Config.Labels, labelFunction)
+		delete(p.worker.Config.Labels, label.Function)
 		edit(p)
 		d := newInertDriver(t)
 		d.hasSynced = true
@@ -97,7 +98,7 @@ func TestBorrowedAddressIsCalledButIdentifiesNobody(t *testing.T) {
 	if newContainerInfo(c, owner, nil).pausesToSleep() {
 		t.Error("it pauses, although its owner stops")
 	}
-	delete(owner.Config.Labels, labelFunction)
+	delete(owner.Config.Labels, label.Function)
 	if !newContainerInfo(c, owner, nil).pausesToSleep() {
 		t.Error("it does not pause, although its owner keeps running")
 	}

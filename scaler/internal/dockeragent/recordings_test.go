@@ -1,8 +1,6 @@
 package dockeragent
 
 import (
-	"encoding/json"
-	"net/http"
 	"reflect"
 	"slices"
 	"testing"
@@ -10,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/composetest"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -29,26 +28,18 @@ func TestComposeGetsEveryFieldThatItReads(t *testing.T) {
 	})
 }
 
-func TestHookIsNeitherFunctionNorJob(t *testing.T) {
+func TestHookIsNoFunction(t *testing.T) {
 	t.Parallel()
 	composetest.ForEach(t, "compose/testdata/5.8.1/hook", func(t *testing.T, lines []composetest.Line) {
 		isHook := func(l composetest.Line) bool { return l.Event.Actor.Attributes[compose.LabelHook] != "" }
 		hook := lines[slices.IndexFunc(lines, isHook)].Inspection
-		if !isFunction(hook.Config.Labels) {
+		if !function.IsFunction(hook.Config.Labels) {
 			t.Fatalf("the hook has the labels %v, want those of its service", hook.Config.Labels)
 		}
-		hook.Config.Labels[job.AnnotationJob] = "true"
-		d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(hook) })
-		close(d.initialSyncDone)
+		d := newInertDriver(t)
 		observe(d, hook)
 		if got := d.publishedState.Workloads(); len(got) > 0 {
 			t.Errorf("functions = %+v, want none", got)
-		}
-		if err := d.runs.loadJobs(t.Context(), []string{hook.ID}); err != nil {
-			t.Fatal(err)
-		}
-		if got := d.runs.publishedState.Jobs(); len(got) > 0 {
-			t.Errorf("jobs = %+v, want none", got)
 		}
 	})
 }

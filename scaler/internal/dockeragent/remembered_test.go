@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -102,8 +103,8 @@ func TestRemovedServiceLeavesStateFile(t *testing.T) {
 func TestRememberedEntryOfOtherServiceKeepsPrivateDatabaseAwake(t *testing.T) {
 	t.Parallel()
 	old, next := appContainer(0, "db:service_started:false", false), appContainer(1, "", true)
-	delete(old.Config.Labels, labelFunction)
-	delete(next.Config.Labels, labelFunction)
+	delete(old.Config.Labels, label.Function)
+	delete(next.Config.Labels, label.Function)
 	d := newInertDriver(t)
 	observe(d, containerOnNetwork("wiki", "db", "own"), old, next)
 	observeRemoval(d, old)

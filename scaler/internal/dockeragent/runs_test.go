@@ -16,6 +16,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -26,7 +28,7 @@ import (
 // createJob creates a job's container, as `docker compose create` does. args are passed to the demo function.
 func (env *engineEnv) createJob(name string, args ...string) (id string) {
 	env.t.Helper()
-	return env.createFunction(name, map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(
+	return env.createFunction(name, map[string]string{label.Function: "", job.AnnotationJob: "true"}, func(
 		c *container.Config, _ *container.HostConfig,
 	) {
 		c.Entrypoint = append([]string{"/demo-function"}, args...)
@@ -157,7 +159,7 @@ func (env *engineEnv) startRun(scaler orchestrator.Runner, jobName string, run j
 func TestRunCopiesJobContainer(t *testing.T) {
 	env := newEngineEnv(t)
 	jobContainer := env.inspect(env.createFunction("report", map[string]string{
-		labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*",
+		label.Function: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*",
 	},
 		func(c *container.Config, h *container.HostConfig) {
 			c.Entrypoint = []string{"/demo-function", "echo"}
@@ -259,7 +261,7 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 		configuration, _ := job.Configuration{Image: image}.Complete()
 		env.configuredJobs[name] = configuration
 	}
-	env.createFunction("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(
+	env.createFunction("wordless", map[string]string{label.Function: "", job.AnnotationJob: "true"}, func(
 		c *container.Config, _ *container.HostConfig,
 	) {
 		c.Entrypoint = []string{"/no-such-program"}
@@ -289,7 +291,7 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 // between, and starts containers that the old one had only created.
 func TestRunsOutliveAgent(t *testing.T) {
 	env := newEngineEnv(t)
-	env.createJob("brief", "sleep", "1s")
+	briefID := env.createJob("brief", "sleep", "1s")
 	env.createJob("endless", "sleep", "10m")
 	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
@@ -303,8 +305,8 @@ func TestRunsOutliveAgent(t *testing.T) {
 	stopAgent()
 	startedAt := env.inspect(longRun).State.StartedAt
 	unstarted := newRunRequest("brief", job.Run{})
-	spec, err := env.driver.runs.jobTemplates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "",
-		unstarted.Spec, nil)
+	brief := must[*runs.Template](t)(runs.TemplateFromContainer(env.inspect(briefID), nil))
+	spec, err := brief.RunSpec(unstarted.Name, unstarted.ID, env.namespace, "", unstarted.Spec, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,7 +376,7 @@ func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	}
 	env.createFunction("library", serviceLabels("books", nil), nil)
 	jobLabels := map[string]string{
-		labelFunction: "", job.AnnotationJob: "true",
+		label.Function: "", job.AnnotationJob: "true",
 		compose.LabelDependsOn: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
 	}
 	env.createFunction("report", serviceLabels("report", jobLabels), nil)

@@ -56,7 +56,7 @@ func (d *Driver) followOwnContainer(ctx context.Context, e *events.Message) erro
 	if err := d.discoverSelf(ctx); err != nil {
 		return err
 	}
-	d.runs.functionsChanged.Send() // makes it inspect every run
+	d.runs.RequestSync() // makes it inspect every run
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refreshMatching(ctx, func(*containerInfo) bool { return true })

@@ -23,7 +23,7 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	wg.Go(func() {
 		// Serve only after the first listing of all containers. Otherwise a scaler would conclude that the
 		// functions not yet listed had been deleted.
-		for _, initialSyncDone := range []chan struct{}{d.initialSyncDone, d.runs.initialSyncDone} {
+		for _, initialSyncDone := range []<-chan struct{}{d.initialSyncDone, d.runs.Synced()} {
 			select {
 			case <-initialSyncDone:
 			case <-runCtx.Done():

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -31,7 +32,7 @@ type serviceContainer struct {
 
 // isServiceContainer reports whether Compose created the container. Clones and job runs only imitate its labels.
 func isServiceContainer(labels map[string]string) bool {
-	return labels[compose.LabelService] != "" && labels[labelCloneOf] == "" && labels[labelRunID] == ""
+	return labels[compose.LabelService] != "" && labels[label.CloneOf] == "" && labels[label.RunID] == ""
 }
 
 func newServiceContainer(info *containerInfo) *serviceContainer {

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
@@ -18,7 +19,7 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	env.createFunction("redis", map[string]string{compose.LabelProject: env.namespace, compose.LabelService: "redis"}, nil)
 	createServiceDependingOnRedis := func(service string) string {
 		return env.createFunction(service, map[string]string{
-			labelFunction: "false", compose.LabelProject: env.namespace, compose.LabelService: service,
+			label.Function: "false", compose.LabelProject: env.namespace, compose.LabelService: service,
 			compose.LabelDependsOn: "redis:service_started:false",
 		}, nil)
 	}

@@ -10,12 +10,13 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 )
 
 // describeUninspectable returns what the listing shows of a container whose inspection has failed with inspectErr. It
 // returns nil if the container is gone, and an error if the engine does not respond.
 func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectErr error) (*containerInfo, error) {
-	listed, err := d.engine.FindListed(ctx, id, labelFunction, compose.LabelService)
+	listed, err := d.engine.FindListed(ctx, id, label.Function, compose.LabelService)
 	if listed == nil {
 		return nil, err
 	}
@@ -38,17 +39,6 @@ func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectEr
 	info.problems = []string{engine.InspectProblem(info.state.Name, inspectErr)}
 	info.warnings = nil
 	return info, nil
-}
-
-// inspectTemplate inspects the container that defines a job. One that failed last time may hang again, and must not
-// delay the events of every run at every sync.
-func (r *runManager) inspectTemplate(ctx context.Context, id string) (*container.InspectResponse, error) {
-	if !slices.Contains(r.uninspectableIDs, id) {
-		return r.engine.InspectContainer(ctx, id)
-	}
-	ctx, cancel := context.WithTimeout(ctx, engine.MaxSyncStall)
-	defer cancel()
-	return r.engine.InspectContainer(ctx, id)
 }
 
 // recordInspectProblem notes whether a container could be inspected. info is nil if it is gone. A failure may be brief,

@@ -19,6 +19,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -160,9 +161,9 @@ func (d *Driver) needsRefresh(id string, e *events.Message) bool {
 	if e.Type != events.NetworkEventType {
 		isHealthEvent := strings.HasPrefix(string(e.Action), string(events.ActionHealthStatus))
 		if known := d.services[id]; isHealthEvent && known != nil && !known.AwaitsHealth {
-			return engine.IsContainerEventWithLabel(e, labelFunction) // Podman reports every check
+			return engine.IsContainerEventWithLabel(e, label.Function) // Podman reports every check
 		}
-		return engine.IsContainerEventWithLabel(e, labelFunction) || isServiceContainer(e.Actor.Attributes)
+		return engine.IsContainerEventWithLabel(e, label.Function) || isServiceContainer(e.Actor.Attributes)
 	}
 	// Every container start causes a network event. Such an event matters only if it changes the addresses of a
 	// running container, or may have fixed a configuration problem.
@@ -351,13 +352,13 @@ func (info *containerInfo) workloadKey() workloadKey {
 // process creates, are functions, although they are also marked as one-off.
 func (d *Driver) isManagedFunction(info *containerInfo) bool {
 	isOneOff := info.compose.Kind == compose.OneOff && !info.state.IsClone
-	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff &&
-		info.compose.Kind != compose.Hook && info.labels[labelDotnetTemplate] == ""
+	return function.IsFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff &&
+		info.compose.Kind != compose.Hook && info.labels[label.DotnetTemplate] == ""
 }
 
 // syncAll lists all function containers and refreshes those that may have changed.
 func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) error {
-	list, err := d.engine.ListByLabels(ctx, labelFunction)
+	list, err := d.engine.ListByLabels(ctx, label.Function)
 	if err != nil {
 		return err
 	}
@@ -438,7 +439,7 @@ func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConn
 		id := list[i].ID
 		listed[id] = true
 		w := d.workloadByContainer[id]
-		if w == nil && !isFirstSyncOfConnection && !inNamespace(list[i].Labels, d.opts.Namespace) {
+		if w == nil && !isFirstSyncOfConnection && !label.InNamespace(list[i].Labels, d.opts.Namespace) {
 			continue // it belongs to another installation, and labels never change
 		}
 		if isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) || !w.containers[id].matchesListing(&list[i]) {

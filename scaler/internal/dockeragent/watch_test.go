@@ -6,6 +6,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 )
 
 func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
@@ -25,7 +27,7 @@ func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 		"replaced": {func(e *listEntry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
 		"replaced in another namespace": {func(e *listEntry, _ *containerInfo) {
 			e.ID = "other"
-			e.Labels = map[string]string{labelNamespace: "staging"}
+			e.Labels = map[string]string{label.Namespace: "staging"}
 		}, false, []string{"shop"}},
 		"left its network": {func(e *listEntry, _ *containerInfo) {
 			clear(e.NetworkSettings.Networks)

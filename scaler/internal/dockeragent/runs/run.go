@@ -1,4 +1,4 @@
-package dockeragent
+package runs
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -39,14 +40,14 @@ type jobRun struct {
 const retryDelay = time.Second
 
 // adoptRun takes over a run that a previous agent process started. The caller holds r.mu.
-func (r *runManager) adoptRun(state wire.LocalRun) *jobRun {
+func (r *Manager) adoptRun(state wire.LocalRun) *jobRun {
 	r.publishedState.Adopt(state)
 	return r.superviseRun(state, nil)
 }
 
 // superviseRun starts the goroutine that calls advanceRun until the run is deleted. state must already be in
 // r.publishedState, which scalers watch. The caller holds r.mu.
-func (r *runManager) superviseRun(state wire.LocalRun, spec *engine.ContainerSpec) *jobRun {
+func (r *Manager) superviseRun(state wire.LocalRun, spec *engine.ContainerSpec) *jobRun {
 	tracked := &jobRun{
 		name:              state.Name,
 		id:                state.ID,
@@ -83,7 +84,7 @@ func (r *runManager) superviseRun(state wire.LocalRun, spec *engine.ContainerSpe
 
 // publishUninspectable publishes a run whose state is still unknown as pending, unless the engine does not respond at
 // all. The sync waits for the first state of each run.
-func (r *runManager) publishUninspectable(ctx context.Context, tracked *jobRun, inspectErr error) {
+func (r *Manager) publishUninspectable(ctx context.Context, tracked *jobRun, inspectErr error) {
 	select {
 	case <-tracked.initialStateKnown:
 		return
@@ -98,7 +99,7 @@ func (r *runManager) publishUninspectable(ctx context.Context, tracked *jobRun, 
 // advanceRun inspects a run's container and takes the next step: it creates, starts, stops or removes the
 // container, or publishes its state. The caller then waits for a wakeup, or at most for recheckDelay if that
 // is not 0.
-func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration, deleted bool) {
+func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration, deleted bool) {
 	name := tracked.name
 	if tracked.isFinal && tracked.ctx.Err() == nil {
 		return 0, false
@@ -114,7 +115,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		r.log.Warn("cannot inspect the container of a run", "run", name, "err", err)
 		return retryDelay, false
 	}
-	belongsToRun := ctr != nil && ctr.Config.Labels[labelRunID] == tracked.id
+	belongsToRun := ctr != nil && ctr.Config.Labels[label.RunID] == tracked.id
 	switch {
 	case tracked.ctx.Err() != nil:
 		if !belongsToRun {
@@ -160,7 +161,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		tracked.wakeup.Send()
 		return 0, false
 	}
-	_, networks := r.ownProjectAndNetworks()
+	_, networks := r.agent.OwnProjectAndNetworks()
 	state, stateRecheckDelay := runStateOf(ctr, networks)
 	if state.EndedUnixMs == 0 {
 		r.publishRun(tracked, state)
@@ -191,7 +192,7 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 
 // createRunContainer creates a run's container, pulling its image if necessary. It returns the delay before a
 // retry, or 0.
-func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration) {
+func (r *Manager) createRunContainer(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration) {
 	name, image := tracked.name, tracked.spec.Options.Config.Image
 	r.requestSlots <- struct{}{}
 	_, err := r.engine.CreateContainer(ctx, tracked.spec)
@@ -234,20 +235,20 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (r
 	})
 }
 
-func (r *runManager) inspectContainer(ctx context.Context, name string) (*container.InspectResponse, error) {
+func (r *Manager) inspectContainer(ctx context.Context, name string) (*container.InspectResponse, error) {
 	r.requestSlots <- struct{}{}
 	defer func() { <-r.requestSlots }()
 	return r.engine.InspectContainer(ctx, name)
 }
 
-func (r *runManager) startContainer(ctx context.Context, id string) error {
+func (r *Manager) startContainer(ctx context.Context, id string) error {
 	r.requestSlots <- struct{}{}
 	defer func() { <-r.requestSlots }()
 	return r.engine.StartContainer(ctx, id)
 }
 
 // stopAndRemove stops a run's container gracefully if it is running, and removes it.
-func (r *runManager) stopAndRemove(ctx context.Context, c *container.InspectResponse) error {
+func (r *Manager) stopAndRemove(ctx context.Context, c *container.InspectResponse) error {
 	var stopErr error
 	if c.State.Running || c.State.Restarting {
 		stopErr = r.engine.StopContainer(ctx, c.ID, c.Config)
@@ -260,14 +261,14 @@ func (r *runManager) stopAndRemove(ctx context.Context, c *container.InspectResp
 
 // publishFinalState publishes a run's result, or that its image is unavailable. Either way, nothing more happens
 // until the run is dropped.
-func (r *runManager) publishFinalState(tracked *jobRun, state wire.LocalRun) (recheckDelay time.Duration) {
+func (r *Manager) publishFinalState(tracked *jobRun, state wire.LocalRun) (recheckDelay time.Duration) {
 	tracked.isFinal = true
 	r.publishRun(tracked, state)
 	return 0
 }
 
 // publishRun makes a run's state visible to scalers.
-func (r *runManager) publishRun(tracked *jobRun, state wire.LocalRun) {
+func (r *Manager) publishRun(tracked *jobRun, state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	state.Name = tracked.name
@@ -280,7 +281,7 @@ func (r *runManager) publishRun(tracked *jobRun, state wire.LocalRun) {
 }
 
 // markInitialStateKnown closes initialStateKnown if it is still open, which releases those who wait for the
-// run's state. The caller holds runManager.mu.
+// run's state. The caller holds Manager.mu.
 func (tracked *jobRun) markInitialStateKnown() {
 	select {
 	case <-tracked.initialStateKnown:
@@ -289,7 +290,7 @@ func (tracked *jobRun) markInitialStateKnown() {
 	}
 }
 
-func (r *runManager) deleteRun(tracked *jobRun) {
+func (r *Manager) deleteRun(tracked *jobRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	tracked.markInitialStateKnown()

@@ -1,12 +1,15 @@
-package dockeragent
+package runs
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -155,7 +158,7 @@ func TestRunDeadline(t *testing.T) {
 			Created:         timestampAgo(time.Minute),
 			State:           &c.state,
 			NetworkSettings: &container.NetworkSettings{},
-			Config:          &container.Config{Labels: map[string]string{labelDeadline: c.deadlineSeconds}},
+			Config:          &container.Config{Labels: map[string]string{label.Deadline: c.deadlineSeconds}},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{
 				Name:              container.RestartPolicyOnFailure,
 				MaximumRetryCount: 2,
@@ -167,6 +170,26 @@ func TestRunDeadline(t *testing.T) {
 		if expired != c.wantStop || (remaining > 0) != c.wantRecheck || state.State != c.wantState ||
 			pastDeadline != c.wantPastDeadline {
 			t.Errorf("%s: stop %t, again in %v, %+v", name, expired, remaining, state)
+		}
+	}
+}
+
+func TestAddressesOnSharedNetworksArePublishedUntilExit(t *testing.T) {
+	t.Parallel()
+	shared := []string{"a", "b"}
+	backup := backupContainer()
+	backup.NetworkSettings.Networks = map[string]*network.EndpointSettings{
+		"a":   {IPAddress: netip.MustParseAddr("10.1.0.5"), GlobalIPv6Address: netip.MustParseAddr("fd00::5")},
+		"b":   {IPAddress: netip.MustParseAddr("10.2.0.5")},
+		"own": {IPAddress: netip.MustParseAddr("10.3.0.5")},
+	}
+	const all = "10.1.0.5 fd00::5 10.2.0.5"
+	for status, want := range map[container.ContainerState]string{
+		container.StateRunning: all, container.StatePaused: all, container.StateRestarting: "", container.StateExited: "",
+	} {
+		backup.State.Status = status
+		if run, _ := runStateOf(backup, shared); run.Addresses != want {
+			t.Errorf("%s: a run has %q, want %q", status, run.Addresses, want)
 		}
 	}
 }

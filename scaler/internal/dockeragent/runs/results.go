@@ -1,4 +1,4 @@
-package dockeragent
+package runs
 
 import (
 	"fmt"
@@ -12,13 +12,13 @@ import (
 // runs again.
 const runResultsFileName = "ends.json"
 
-func (r *runManager) resultsFile() ledger.ResultFile {
+func (r *Manager) resultsFile() ledger.ResultFile {
 	return ledger.ResultFile(filepath.Join(r.stateDir, runResultsFileName))
 }
 
-// saveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers
+// SaveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers
 // can now be removed.
-func (r *runManager) saveResults() (savedNames map[string]bool, err error) {
+func (r *Manager) SaveResults() (savedNames map[string]bool, err error) {
 	savedNames = map[string]bool{}
 	if r.stateDir == "" {
 		return savedNames, nil
@@ -35,7 +35,7 @@ func (r *runManager) saveResults() (savedNames map[string]bool, err error) {
 
 // restoreResults loads the results that were saved at the last shutdown, and publishes them to the scalers. A
 // scaler deletes each of these runs once the queue has recorded its result.
-func (r *runManager) restoreResults() {
+func (r *Manager) restoreResults() {
 	if r.stateDir == "" {
 		return
 	}

@@ -1,4 +1,9 @@
-package dockeragent
+// Package runs runs the jobs of the Docker agent.
+//
+// A job run's container is started only from the state "created", so a finished run is never repeated, and the engine
+// retries its failures (on-failure:N). A run that is stopped from outside fails only after 15 s, because the engine may
+// be restarting.
+package runs
 
 import (
 	"context"
@@ -7,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +23,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -25,26 +32,40 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// runManager runs jobs, and implements localapi.Runs. Each run (one execution of a job) has its own
+// Agent is what jobs need to know of their installation. dockeragent.Driver implements it.
+type Agent interface {
+	// OwnProjectAndNetworks returns the agent's own Compose project and networks.
+	OwnProjectAndNetworks() (project string, networks []string)
+	// JobDependencies resolves the dependencies of a job with these labels, once the functions are known.
+	JobDependencies(ctx context.Context, labels map[string]string, dependsOn []string) (functions []string)
+	// NameJobs takes all jobs that have a container, and returns them under the names that belong to their projects.
+	NameJobs(ctx context.Context, found []*Template) ([]*Template, error)
+}
+
+// Options configures a Manager.
+type Options struct {
+	Engine    *engine.Client
+	Agent     Agent
+	Log       *slog.Logger
+	StateDir  string // empty if nothing is saved
+	Namespace string
+	Jobs      job.Configurations // in addition to those that containers define
+}
+
+// Manager runs jobs, and implements localapi.Runs. Each run (one execution of a job) has its own
 // container, which the engine (Docker or Podman) restarts on failure.
 //
 // The engine holds all essential state. One goroutine per run inspects the container after each event and
 // takes the next step, so this process, the agent, can exit at any moment without losing a run or starting it
 // twice.
-type runManager struct {
+type Manager struct {
 	engine         *engine.Client
 	log            *slog.Logger
 	stateDir       string // see runResultsFileName; empty if nothing is saved
 	namespace      string
 	configuredJobs job.Configurations // jobs defined in the settings rather than by a container
-	// ownProjectAndNetworks returns the agent's own Compose project and networks.
-	ownProjectAndNetworks func() (project string, networks []string)
-	// functionDependencies resolves the dependencies of a job with these labels, once the functions are known.
-	functionDependencies func(ctx context.Context, labels map[string]string, dependsOn []string) (functions []string)
-	// nameJobs is Driver.nameJobs.
-	nameJobs func(context.Context, []*jobTemplate) ([]*jobTemplate, error)
-	// functionsChanged signals that a function, which jobs may depend on, was added or removed.
-	functionsChanged notify.Signal
+	agent          Agent
+	syncRequested  notify.Signal
 
 	publishedState  *ledger.Runs  // what scalers watch; written only under mu
 	initialSyncDone chan struct{} // closed after the first full sync
@@ -57,29 +78,36 @@ type runManager struct {
 	rootCtx           context.Context
 	engineUnreachable bool // the engine is unreachable; a full sync follows the reconnect
 	shuttingDown      bool
-	jobTemplates      map[string]*jobTemplate
+	jobTemplates      map[string]*Template
 	runs              map[string]*jobRun
 }
 
-func newRunManager(o Options, e *engine.Client, ownProjectAndNetworks func() (string, []string)) *runManager {
-	return &runManager{
-		engine:                e,
-		log:                   o.Log,
-		stateDir:              o.StateDir,
-		namespace:             o.Namespace,
-		configuredJobs:        o.Jobs,
-		ownProjectAndNetworks: ownProjectAndNetworks,
-		publishedState:        ledger.NewRuns(o.Log),
-		initialSyncDone:       make(chan struct{}),
-		requestSlots:          make(chan struct{}, engine.MaxConcurrentRequests),
-		functionsChanged:      notify.NewSignal(),
-		jobTemplates:          map[string]*jobTemplate{},
-		runs:                  map[string]*jobRun{},
+// NewManager returns a Manager. It does not contact the engine until Run is called.
+func NewManager(o Options) *Manager {
+	return &Manager{
+		engine:          o.Engine,
+		log:             o.Log,
+		stateDir:        o.StateDir,
+		namespace:       o.Namespace,
+		configuredJobs:  o.Jobs,
+		agent:           o.Agent,
+		publishedState:  ledger.NewRuns(o.Log),
+		initialSyncDone: make(chan struct{}),
+		requestSlots:    make(chan struct{}, engine.MaxConcurrentRequests),
+		syncRequested:   notify.NewSignal(),
+		jobTemplates:    map[string]*Template{},
+		runs:            map[string]*jobRun{},
 	}
 }
 
+// Synced returns a channel that is closed once all jobs and runs are known.
+func (r *Manager) Synced() <-chan struct{} { return r.initialSyncDone }
+
+// RequestSync makes the Manager read all jobs and runs again, after a change of what its Agent returns.
+func (r *Manager) RequestSync() { r.syncRequested.Send() }
+
 // StartRun implements localapi.Runs.
-func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
+func (r *Manager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	refuse := func(sentinel error, format string, args ...any) (wire.LocalRun, error) {
 		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %s", request.Name, sentinel, fmt.Sprintf(format, args...))
 	}
@@ -91,7 +119,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	if err != nil || request.Name != job.RunName(request.Job, id) {
 		return refuse(localapi.ErrInvalid, "a run %q of the job %q has another name", request.ID, request.Job)
 	}
-	project, networks := r.ownProjectAndNetworks()
+	project, networks := r.agent.OwnProjectAndNetworks()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.shuttingDown {
@@ -110,7 +138,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	case r.runs[request.Name] != nil:
 		return r.publishedState.Run(request.Name), nil
 	}
-	spec, err := t.runSpec(request.Name, request.ID, r.namespace, project, requested, networks)
+	spec, err := t.RunSpec(request.Name, request.ID, r.namespace, project, requested, networks)
 	if err != nil {
 		return refuse(localapi.ErrInvalid, "%v", err)
 	}
@@ -122,7 +150,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 
 // DropRun implements localapi.Runs. It stops and deletes a run. epoch is the fencing token of the calling
 // scaler.
-func (r *runManager) DropRun(name string, epoch uint64) error {
+func (r *Manager) DropRun(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.publishedState.AdmitDrop(name, epoch); err != nil {
@@ -136,20 +164,20 @@ func (r *runManager) DropRun(name string, epoch uint64) error {
 }
 
 // WatchRuns implements localapi.Runs.
-func (r *runManager) WatchRuns() *localapi.Watcher { return r.publishedState.Watch() }
+func (r *Manager) WatchRuns() *localapi.Watcher { return r.publishedState.Watch() }
 
 // UnwatchRuns implements localapi.Runs.
-func (r *runManager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
+func (r *Manager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
 
-var _ localapi.RunLogs = (*runManager)(nil)
+var _ localapi.RunLogs = (*Manager)(nil)
 
 // Output implements localapi.Runs.
-func (r *runManager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+func (r *Manager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	return r.CopyRunLog(ctx, w, name, logquery.Options{TailLines: tailLines, Follow: follow})
 }
 
 // CopyRunLog implements localapi.RunLogs.
-func (r *runManager) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
+func (r *Manager) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	r.mu.Lock()
 	tracked := r.runs[name]
 	r.mu.Unlock()
@@ -158,12 +186,12 @@ func (r *runManager) CopyRunLog(ctx context.Context, w io.Writer, name string, o
 	}
 	return r.engine.StreamLogs(ctx, w, name, options, func(c *container.InspectResponse) bool {
 		_, recheckDelay := runStateOf(c, nil)
-		return c.Config.Labels[labelRunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
+		return c.Config.Labels[label.RunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
 	})
 }
 
 // Run follows the engine's events, reconnecting as needed, until ctx is done.
-func (r *runManager) Run(ctx context.Context) error {
+func (r *Manager) Run(ctx context.Context) error {
 	r.mu.Lock()
 	r.rootCtx = ctx
 	r.mu.Unlock()
@@ -173,7 +201,7 @@ func (r *runManager) Run(ctx context.Context) error {
 	return engine.FollowWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
 }
 
-func (r *runManager) setUnderLock(flag *bool, value bool) {
+func (r *Manager) setUnderLock(flag *bool, value bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	*flag = value
@@ -181,7 +209,7 @@ func (r *runManager) setUnderLock(flag *bool, value bool) {
 
 // followEvents syncs all jobs and runs, and then handles events until the connection ends. synced reports
 // whether the first sync completed.
-func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) {
+func (r *Manager) followEvents(ctx context.Context) (synced bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := r.engine.DetectPodman(ctx); err != nil {
@@ -207,7 +235,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 			if !engine.IsContainerEventWithLabel(&e, job.AnnotationJob) {
 				continue
 			}
-			if e.Actor.Attributes[labelRunID] != "" {
+			if e.Actor.Attributes[label.RunID] != "" {
 				r.mu.Lock()
 				if tracked := r.runs[e.Actor.Attributes["name"]]; tracked != nil {
 					tracked.wakeup.Send()
@@ -217,7 +245,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 			}
 		case err := <-stream.Err:
 			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, engine.ErrStreamEnded))
-		case <-r.functionsChanged:
+		case <-r.syncRequested:
 		case <-ticker.C:
 		}
 		if err := r.syncAll(ctx); err != nil {
@@ -227,7 +255,7 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 }
 
 // wakeRunIn makes the run in a container, if there is one, inspect it again.
-func (r *runManager) wakeRunIn(containerID string) {
+func (r *Manager) wakeRunIn(containerID string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, tracked := range r.runs {
@@ -239,7 +267,7 @@ func (r *runManager) wakeRunIn(containerID string) {
 
 // syncAll lists the containers of jobs and runs, adopts unknown runs, wakes every run's goroutine and reloads
 // the jobs.
-func (r *runManager) syncAll(ctx context.Context) error {
+func (r *Manager) syncAll(ctx context.Context) error {
 	containers, err := r.engine.ListByLabels(ctx, job.AnnotationJob)
 	if err != nil {
 		return err
@@ -251,14 +279,14 @@ func (r *runManager) syncAll(ctx context.Context) error {
 	for i := range containers {
 		labels := containers[i].Labels
 		switch {
-		case !inNamespace(labels, r.namespace) || len(containers[i].Names) == 0:
-		case labels[labelRunID] != "":
+		case !label.InNamespace(labels, r.namespace) || len(containers[i].Names) == 0:
+		case labels[label.RunID] != "":
 			name := containers[i].Names[0][1:]
 			if r.runs[name] == nil {
 				adopted = append(adopted, r.adoptRun(wire.LocalRun{
 					Name:  name,
-					ID:    labels[labelRunID],
-					Job:   labels[labelJobName],
+					ID:    labels[label.RunID],
+					Job:   labels[label.JobName],
 					State: wire.LocalRunPending,
 				}))
 			}
@@ -283,15 +311,15 @@ func (r *runManager) syncAll(ctx context.Context) error {
 }
 
 // loadJobs reads the jobs from the containers with the given IDs, and publishes the changes.
-func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
-	templates := map[string]*jobTemplate{}
+func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
+	templates := map[string]*Template{}
 	for name, configuration := range r.configuredJobs {
-		templates[name] = &jobTemplate{name: name, configuration: configuration}
+		templates[name] = &Template{Name: name, Configuration: configuration}
 	}
-	var found []*jobTemplate
+	var found []*Template
 	jobs := map[string]wire.LocalJob{} // to publish, by name
 	ignore := func(labels map[string]string, containerName, problem string) {
-		name := functionName(labels, containerName)
+		name := label.ShortName(labels, containerName)
 		jobs[name] = wire.LocalJob{
 			Name:      name,
 			Namespace: r.namespace,
@@ -326,27 +354,27 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 		if err != nil {
 			r.log.Warn("cannot inspect the image of a job", "container", c.Name, "err", err)
 		}
-		t, err := jobFromContainer(c, image)
+		t, err := TemplateFromContainer(c, image)
 		if err != nil {
 			r.log.Warn("container is not a valid job", "container", c.Name, "err", err)
 			ignore(c.Config.Labels, strings.TrimPrefix(c.Name, "/"),
-				fmt.Sprintf("%v; give it a valid name with the label %s", err, labelApp))
+				fmt.Sprintf("%v; give it a valid name with the label %s", err, label.App))
 			continue
 		}
-		t.problems = append(t.problems, problems...)
-		if labelled := t.configuration.DependsOn; len(labelled) > 0 || c.Config.Labels[compose.LabelProject] != "" {
-			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels, labelled)
-			t.composeDependencies = t.configuration.DependsOn[len(labelled):]
+		t.Problems = append(t.Problems, problems...)
+		if labelled := t.Configuration.DependsOn; len(labelled) > 0 || c.Config.Labels[compose.LabelProject] != "" {
+			t.Configuration.DependsOn = r.agent.JobDependencies(ctx, c.Config.Labels, labelled)
+			t.ComposeDependencies = t.Configuration.DependsOn[len(labelled):]
 		}
 		found = append(found, t)
 	}
 	r.uninspectableIDs = uninspectableIDs
-	named, err := r.nameJobs(ctx, found)
+	named, err := r.agent.NameJobs(ctx, found)
 	if err != nil {
 		return err
 	}
 	for _, t := range named {
-		templates[t.name] = t
+		templates[t.Name] = t
 	}
 	for name, t := range templates {
 		published, err := t.toWire(r.namespace)
@@ -372,19 +400,24 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 
 // lastInspection returns the container that has defined a job until now, or nil. A brief failure to inspect it must not
 // remove the job and its schedules.
-func (r *runManager) lastInspection(id string) *container.InspectResponse {
+func (r *Manager) lastInspection(id string) *container.InspectResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, t := range r.jobTemplates {
-		if t.sourceContainer != nil && t.sourceContainer.ID == id {
-			return t.sourceContainer
+		if t.SourceContainer != nil && t.SourceContainer.ID == id {
+			return t.SourceContainer
 		}
 	}
 	return nil
 }
 
-// inNamespace reports whether a container belongs to the installation with the given namespace.
-func inNamespace(labels map[string]string, namespace string) bool {
-	labelValue := labels[labelNamespace]
-	return labelValue == namespace || labelValue == "" && namespace == defaultNamespace
+// inspectTemplate inspects the container that defines a job. One that failed last time may hang again, and must not
+// delay the events of every run at every sync.
+func (r *Manager) inspectTemplate(ctx context.Context, id string) (*container.InspectResponse, error) {
+	if !slices.Contains(r.uninspectableIDs, id) {
+		return r.engine.InspectContainer(ctx, id)
+	}
+	ctx, cancel := context.WithTimeout(ctx, engine.MaxSyncStall)
+	defer cancel()
+	return r.engine.InspectContainer(ctx, id)
 }

@@ -1,0 +1,81 @@
+package dockeragent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
+)
+
+// OwnProjectAndNetworks implements runs.Agent.
+func (d *Driver) OwnProjectAndNetworks() (project string, networks []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.ownProject, d.networks
+}
+
+// JobDependencies implements runs.Agent.
+func (d *Driver) JobDependencies(ctx context.Context, labels map[string]string, dependsOn []string) []string {
+	select {
+	case <-d.initialSyncDone: // no function is known before the first sync
+	case <-ctx.Done():
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.serviceGraph().dependenciesOfTask(labels, dependsOn)
+}
+
+// NameJobs implements runs.Agent. Among new jobs, the agent's own project takes precedence, and then the oldest
+// container, as in earlier releases.
+func (d *Driver) NameJobs(ctx context.Context, found []*runs.Template) (named []*runs.Template, err error) {
+	if len(found) > 0 {
+		select {
+		case <-d.initialSyncDone: // the agent's own project is known
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	slices.SortFunc(found, func(a, b *runs.Template) int {
+		return cmp.Or(
+			trueFirst(!a.IsBeingRecreated(), !b.IsBeingRecreated()),
+			trueFirst(a.Service().Project == d.ownProject, b.Service().Project == d.ownProject),
+			cmp.Compare(a.SourceContainer.Created, b.SourceContainer.Created),
+		)
+	})
+	byService := map[names.Service]*runs.Template{}
+	for _, t := range found {
+		switch first := byService[t.Service()]; {
+		case first == nil:
+			byService[t.Service()] = t
+		case !t.IsBeingRecreated():
+			first.Problems = append(first.Problems,
+				fmt.Sprintf("container %s has the same name and is ignored; give it a unique name with the label %s",
+					t.SourceContainer.Name[1:], label.App))
+		}
+	}
+	for service := range d.names {
+		if service.IsJob() && byService[service] == nil {
+			d.recordGone(service)
+		}
+	}
+	for _, t := range found {
+		if entry := d.names[t.Service()]; entry == nil || !entry.Exists() {
+			d.names.Add(t.Service(), d.opts.Namespace)
+			d.hasUnsavedNames = true
+		}
+	}
+	if d.hasUnsavedNames {
+		d.saveNames()
+	}
+	for service, t := range byService {
+		named = append(named, t.WithNames(d.names[service])...)
+	}
+	d.updateLenientJobs(named)
+	return named, nil
+}
