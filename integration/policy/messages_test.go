@@ -23,7 +23,7 @@ var mayMatchTexts = []string{
 	"scaler/internal/dockeragent/reconnect.go", "scaler/internal/orchestrator/kube/podcreateerror.go",
 	"scaler/internal/orchestrator/kube/routeservices.go", "scaler/internal/orchestrator/kube/runner.go",
 	"scaler/internal/triggers/query.go", "shared/printable/errorline.go", "deploy/internal/detect/...",
-	"deploy/slimfaas/podlogs.go", "scaler/internal/dockeragent/slowstart.go",
+	"deploy/slimfaas/podlogs.go", "scaler/internal/dockeragent/readiness/slowstart.go",
 }
 
 var (

@@ -181,24 +181,21 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	}
 	published.Host = info.address
 	published.Port = info.port
-	published.Health = info.probe
+	published.Health = info.checks.Probe
 	published.Addresses = strings.Join(info.addresses, " ")
 	switch r.Phase {
 	case plan.Up:
 		readiness := w.readiness[r.ID]
-		published.WasReady = readiness.wasReady
+		published.WasReady = readiness.WasReady
 		switch {
-		case readiness.isReady:
+		case readiness.IsReady:
 			published.State = wire.LocalReady
-		case readiness.wasReady:
+		case readiness.WasReady:
 			published.State = wire.LocalNotReady
-			published.SetCondition(unhealthyCondition(info.healthDetail()))
+			published.SetCondition(readiness.Condition(&info.checks))
 		default:
 			published.State = wire.LocalStarting
-			published.SetCondition(readiness.condition)
-			if readiness.condition.Cause == "" && info.health != noHealthCheck && info.probe == nil {
-				published.SetCondition(unhealthyCondition(info.healthDetail()))
-			}
+			published.SetCondition(readiness.Condition(&info.checks))
 		}
 	case plan.Stopping:
 		published.State = wire.LocalStopping
@@ -214,18 +211,4 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		published.Host = ""
 	}
 	return published
-}
-
-// healthDetail describes to the user why the container's health check is not passing.
-func (info *containerInfo) healthDetail() string {
-	switch {
-	case info.healthFailureOutput != "":
-		return "its health check fails: " + info.healthFailureOutput
-	case info.health == healthStarting && info.probeEarly && len(info.healthCommand.argv) > 0:
-		return "its health check has not passed yet"
-	case info.health == healthStarting:
-		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)",
-			info.healthInterval)
-	}
-	return "its health check fails"
 }

@@ -1,25 +1,16 @@
 package dockeragent
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
-)
-
-const (
-	// guessedPortTimeout is how long dependents wait for a port that is probably a wrong guess.
-	guessedPortTimeout = 30 * time.Second
-	// maxScannedPorts limits the connections to a container that exposes whole ranges.
-	maxScannedPorts = 32
 )
 
 // choosePort finds the port that receives the container's calls.
@@ -86,36 +77,6 @@ func (info *containerInfo) portChoiceWarnings(otherOpenPorts []int) []string {
 	return []string{fmt.Sprintf(`%s; to choose one, add the label %s: "%d"`, text, function.AnnotationPort, example)}
 }
 
-// scanOtherPorts records which exposed ports, other than a guessed one, accept connections. It connects to each open
-// port only once for each start.
-func (d *Driver) scanOtherPorts(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
-	if !info.isPortGuessed {
-		return
-	}
-	d.mu.Lock()
-	open := slices.Clone(r.otherOpenPorts)
-	d.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, defaultProbeTimeout)
-	defer cancel()
-	for _, port := range info.exposedPorts[:min(len(info.exposedPorts), maxScannedPorts)] {
-		isUnknown := port != info.port && !slices.Contains(open, port)
-		if isUnknown && info.newProber().Probe(ctx, info.address, port, &function.Health{}) == nil {
-			open = append(open, port)
-		}
-	}
-	slices.Sort(open)
-	hasCheck := info.health != noHealthCheck || info.isProbeFromLabel
-	isOverdue := !hasCheck && time.Since(info.state.StartedAt) >= guessedPortTimeout
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(open) > len(r.otherOpenPorts) || isOverdue != r.isPortOverdue {
-		r.otherOpenPorts = open
-		w.otherOpenPorts = open
-		r.isPortOverdue = isOverdue
-		d.publishWorkload(w)
-	}
-}
-
 // readyFor returns the dependents that no longer wait for w's guessed port: all of them if another port is open, and
 // otherwise those that run the same image, from which a worker inherits its port. The caller holds d.mu.
 func (d *Driver) readyFor(w *workload) (dependents []string) {
@@ -127,9 +88,9 @@ func (d *Driver) readyFor(w *workload) (dependents []string) {
 		return r.ID == primary.state.ID && r.Phase == plan.Up
 	})
 	switch r := w.readiness[primary.state.ID]; {
-	case !isUp, r.wasReady, !r.isPortOverdue:
+	case !isUp, r.WasReady, !r.IsPortOverdue:
 		return nil
-	case len(r.otherOpenPorts) > 0:
+	case len(r.OtherOpenPorts) > 0:
 		return []string{"*"}
 	}
 	for _, dependent := range d.dependentFunctions(w) {

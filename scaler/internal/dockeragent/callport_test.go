@@ -58,7 +58,7 @@ func TestGuessedPortHoldsDependentsOnlyWhileItMayBeRight(t *testing.T) {
 		d.mu.Unlock()
 		d.wg.Wait()
 		w := d.workloadByName["db"]
-		d.scanOtherPorts(t.Context(), w, w.readiness[db.ID], w.containers[db.ID])
+		w.readiness[db.ID].ScanOtherPorts(t.Context(), w.containers[db.ID].readinessTarget())
 		state := d.publishedState.Workload("db")
 		if strings.Join(state.ReadyFor, " ") != c.want || state.Replicas[0].State != wire.LocalStarting {
 			t.Errorf("%s: got %+v, want it to be ready only for %q", name, state, c.want)

@@ -3,8 +3,6 @@ package dockeragent
 import (
 	"cmp"
 	"fmt"
-	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,25 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/typed"
-)
-
-// defaultHealthInterval is the engine's default interval between health checks.
-const defaultHealthInterval = 30 * time.Second
-
-// defaultHealthRetries is the engine's default number of failed checks that make a container unhealthy.
-const defaultHealthRetries = 3
-
-// healthStatus is a container's health as the engine reports it.
-type healthStatus int
-
-const (
-	noHealthCheck  healthStatus = iota // the engine knows only whether it is running
-	healthStarting                     // no check has passed yet
-	healthy
-	unhealthy
 )
 
 // containerInfo is what the Docker agent derives from inspecting one container.
@@ -63,22 +45,8 @@ type containerInfo struct {
 
 	address string // on a network shared with the edges; empty if there is none, or it is not running
 	port    int    // the port to which function calls are sent; 0 if unknown
-	health  healthStatus
-	// healthFailureOutput is the last line of output of the latest health check, if that check failed.
-	healthFailureOutput string
-	healthInterval      time.Duration
-	isHealthCheckBroken bool // the engine could not run the latest check at all
-	// probe detects readiness over the network. It is nil if healthCommand does that instead.
-	probe         *function.Health
-	healthCommand healthCheckCommand
-	// fallbackProbe requests the URL in healthCommand, if that has the function's port. It is only an imitation, for
-	// an engine that cannot run the command.
-	fallbackProbe *function.Health
-	// isProbeFromLabel means that probe comes from SlimFaas/Health. The engine's health check then cannot
-	// make the container ready.
-	isProbeFromLabel      bool
-	probeEarly            bool // SlimFaas/ProbeEarly: check readiness often during startup
-	probeIgnoresRedirects bool // fallbackProbe follows no redirects, like the health check that it came from
+
+	checks readiness.Checks
 
 	// isOnlyListed means that it cannot be inspected, so only its name, labels, networks and status are known.
 	isOnlyListed bool
@@ -179,75 +147,16 @@ func needsGracePeriod(c *container.InspectResponse) bool {
 	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
 }
 
-// readHealth reads the engine's health status. It also finds out how to detect
-// readiness before the engine's first check, which runs only after a full interval.
+// readHealth reads the container's health, and how to detect its readiness.
 func (info *containerInfo) readHealth() {
-	spec := &info.spec
-	info.probeEarly = spec.ProbeEarly
+	spec := info.spec
 	if spec.Health != nil && !spec.Health.None && info.unreachable != "" {
 		info.addWarning("%s is ignored, because %s; give its service a healthcheck: instead",
 			function.AnnotationHealth, info.unreachable)
-	} else if spec.Health != nil {
-		info.probe = spec.Health
-		info.isProbeFromLabel = true
+		spec.Health = nil
 	}
-	check := info.inspected.Config.Healthcheck
-	if check == nil || len(check.Test) == 0 || check.Test[0] == "NONE" {
-		if !info.isProbeFromLabel {
-			info.probe = &function.Health{Period: time.Second}
-		}
-		return
-	}
-	info.health = healthStarting
-	info.healthInterval = cmp.Or(check.Interval, defaultHealthInterval)
-	if state := info.inspected.State.Health; state != nil {
-		if n := len(state.Log); n > 0 && state.Log[n-1].ExitCode != 0 {
-			info.healthFailureOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
-			info.isHealthCheckBroken = couldNotRun(state.Log[n-1])
-		}
-		switch state.Status {
-		case container.Healthy:
-			info.health = healthy
-		case container.Unhealthy:
-			// Docker also reports this from a pause until its next check, although no check has failed.
-			if state.FailingStreak >= cmp.Or(check.Retries, defaultHealthRetries) || !info.probeEarly {
-				info.health = unhealthy
-			}
-		case container.Starting, container.NoHealthcheck:
-		}
-	}
-	if info.isProbeFromLabel {
-		return
-	}
-	info.healthCommand = healthCheckCommandOf(info.inspected.Config)
-	fields := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
-		return strings.ContainsRune(" \t\n'\"|;&()", r)
-	})
-	info.probeIgnoresRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) &&
-		!slices.ContainsFunc(fields, curlRedirectFlag.MatchString)
-	for _, field := range fields {
-		u, err := url.Parse(field)
-		if err != nil || u.Scheme != "http" || u.Host == "" {
-			continue
-		}
-		if port := cmp.Or(u.Port(), "80"); port == strconv.Itoa(info.port) {
-			info.fallbackProbe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
-			if u.RawQuery != "" {
-				info.fallbackProbe.Path += "?" + u.RawQuery
-			}
-		}
-		return
-	}
+	info.checks = readiness.ReadChecks(info.inspected, &spec, info.port)
 }
-
-// These patterns detect a curl command, and the flags without which it does not follow redirects.
-var (
-	curlPattern      = regexp.MustCompile(`(^|/)curl$`)
-	curlRedirectFlag = regexp.MustCompile(`^(-[a-zA-Z0-9]*L|--location|--follow)`)
-)
-
-// maxHealthOutputBytes is how much of a health check's output is kept.
-const maxHealthOutputBytes = 200
 
 // pausesToSleep reports whether the container is paused rather than stopped when it sleeps.
 func (info *containerInfo) pausesToSleep() bool {

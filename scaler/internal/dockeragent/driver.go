@@ -30,6 +30,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -56,19 +57,19 @@ type Options struct {
 
 // Driver runs the functions of one engine. It implements localapi.Backend.
 type Driver struct {
-	opts             Options
-	engine           *engine.Client
-	publishedState   *ledger.Functions // what scalers watch; written only under mu
-	runs             *runs.Manager
-	networks         []string      // networks shared with the edges; nil means all
-	ownProject       string        // the agent's own Compose project, if any
-	ownContainerID   string        // ID of the agent's own container, if any
-	initialSyncDone  chan struct{} // closed after the first full sync
-	wg               sync.WaitGroup
-	requestSlots     chan struct{} // semaphore for mutating engine requests
-	healthCheckSlots chan struct{} // semaphore for health checks
-	networkCache     engine.NetworkCache
-	socket           socketMonitor // used only by the goroutine of Run
+	opts            Options
+	engine          *engine.Client
+	publishedState  *ledger.Functions // what scalers watch; written only under mu
+	runs            *runs.Manager
+	networks        []string      // networks shared with the edges; nil means all
+	ownProject      string        // the agent's own Compose project, if any
+	ownContainerID  string        // ID of the agent's own container, if any
+	initialSyncDone chan struct{} // closed after the first full sync
+	wg              sync.WaitGroup
+	requestSlots    chan struct{} // semaphore for mutating engine requests
+	readiness       *readiness.Monitor
+	networkCache    engine.NetworkCache
+	socket          socketMonitor // used only by the goroutine of Run
 
 	mu                  sync.Mutex // guards the fields below; only saveNames blocks while it is held
 	rootCtx             context.Context
@@ -107,11 +108,11 @@ type workload struct {
 	functionName      string // unique, unlike name; empty until the first sync is complete
 	role              names.Role
 	planner           plan.Function
-	containers        map[string]*containerInfo // by container ID
-	readiness         map[string]*readiness     // by container ID
-	otherOpenPorts    []int                     // the latest result of scanOtherPorts, which outlasts a sleep
-	deploymentNeed    compose.Need              // as of the last reconcile
-	holdWarning       string                    // likewise; see updateHolds
+	containers        map[string]*containerInfo   // by container ID
+	readiness         map[string]*readiness.State // by container ID
+	otherOpenPorts    []int                       // the latest result of ScanOtherPorts, which outlasts a sleep
+	deploymentNeed    compose.Need                // as of the last reconcile
+	holdWarning       string                      // likewise; see updateHolds
 	reconcileTimer    *time.Timer
 	loggedDiagnostics string // problems and warnings last logged
 }
@@ -132,7 +133,6 @@ func New(o Options) (*Driver, error) {
 		publishedState:      ledger.NewFunctions(o.Log, lastRevision),
 		initialSyncDone:     make(chan struct{}),
 		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
-		healthCheckSlots:    make(chan struct{}, maxConcurrentChecks),
 		engineUnreachable:   true,
 		stopHistory:         stopHistory{},
 		services:            map[string]*serviceContainer{},
@@ -151,6 +151,7 @@ func New(o Options) (*Driver, error) {
 	if err := d.loadNames(); err != nil {
 		return nil, err
 	}
+	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{
 		Engine:    engineClient,
 		Agent:     d,

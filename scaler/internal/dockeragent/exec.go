@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -44,7 +45,7 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	wasCounted := isKnown && !session.isHealthCheck
 	if isStart {
 		session = execSession{containerID: e.Actor.ID, startedAt: time.Now()}
-		session.isHealthCheck = w != nil && w.containers[e.Actor.ID].isHealthCheck(command)
+		session.isHealthCheck = w != nil && readiness.IsHealthCheck(w.containers[e.Actor.ID].inspected.Config, command)
 		d.execs[execID] = session
 	} else {
 		delete(d.execs, execID)
@@ -52,15 +53,6 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	if w != nil && (wasCounted || !session.isHealthCheck) {
 		d.publishWorkload(w)
 	}
-}
-
-// isHealthCheck reports whether command is the container's health check, or the script of killCheckProcesses.
-func (info *containerInfo) isHealthCheck(command string) bool {
-	if strings.Contains(command, checkMarkerEnv+"=") {
-		return true
-	}
-	argv := healthCheckCommandOf(info.inspected.Config).argv
-	return strings.TrimSpace(command) == strings.TrimSpace(strings.Join(argv, " "))
 }
 
 // syncExecs finds the commands that started or ended without an event, as during a restart of the agent. A health check

@@ -16,11 +16,11 @@ import (
 func (w *workload) hasFailed(now time.Time) (hasFailed bool) {
 	for _, r := range w.planner.Replicas() {
 		info, readiness := w.containers[r.ID], w.readiness[r.ID]
-		if info == nil || r.Phase == plan.Stopping || readiness.isReady {
+		if info == nil || r.Phase == plan.Stopping || readiness.IsReady {
 			continue
 		}
-		isOverdue := !readiness.wasReady && now.Sub(info.state.StartedAt) > decide.DefaultStartTimeout
-		isBroken := info.health == unhealthy && !readiness.mayStillBeStarting(now, info)
+		isOverdue := !readiness.WasReady && now.Sub(info.state.StartedAt) > decide.DefaultStartTimeout
+		isBroken := readiness.IsBroken(now, info.readinessTarget())
 		if !r.KeepsFailing && !(r.Phase == plan.Up && (isBroken || isOverdue)) {
 			return false
 		}

@@ -20,7 +20,7 @@ func databaseWithHealth(status container.HealthStatus) *container.InspectRespons
 	db.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD", "missing"}}
 	db.State.Health = &container.Health{
 		Status:        status,
-		FailingStreak: defaultHealthRetries,
+		FailingStreak: 3, // the engine's default number of retries
 		Log:           []*container.HealthcheckResult{{ExitCode: 127}},
 	}
 	return db

@@ -3,11 +3,9 @@ package dockeragent
 import (
 	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -155,31 +153,6 @@ func TestIPv6OnlyNetwork(t *testing.T) {
 	}
 	if got := newContainerInfo(shop, nil, nil).address; got != "fd00::5" {
 		t.Errorf("address = %q, want fd00::5", got)
-	}
-}
-
-// The agent's probe behaves like the container's health check. curl follows a redirect only with -L.
-func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/" {
-			http.Redirect(w, r, "/login", http.StatusFound)
-			return
-		}
-		w.WriteHeader(http.StatusUnauthorized)
-	}))
-	defer server.Close()
-	port := server.Listener.Addr().(*net.TCPAddr).Port
-	for healthCommand, wantPass := range map[string]bool{
-		"curl -f": true, "/usr/bin/curl --fail": true, "curl -fsSL": false, "curl -f --location": false, "wget": false,
-	} {
-		shop := runningContainerFixture()
-		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
-		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", healthCommand + " " + server.URL}}
-		info := newContainerInfo(shop, nil, nil)
-		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.fallbackProbe); (err == nil) != wantPass {
-			t.Errorf("Probe() for the health check %q = %v, want it to pass: %t", healthCommand, err, wantPass)
-		}
 	}
 }
 

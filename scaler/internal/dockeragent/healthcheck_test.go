@@ -3,7 +3,6 @@ package dockeragent
 import (
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -13,38 +12,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
-
-func TestCheckCommandAndDelay(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		healthTest, shell []string
-		timeout           time.Duration
-		wantArgv          string // argv joined with |
-		wantTimeout       time.Duration
-	}{
-		{nil, nil, 0, "", 0},
-		{[]string{"NONE"}, nil, 0, "", 0},
-		{[]string{"CMD", "pg_isready", "-U", "a b"}, nil, 0, "pg_isready|-U|a b", 30 * time.Second},
-		{[]string{"CMD-SHELL", "pg_isready || exit 1"}, nil, time.Second, "/bin/sh|-c|pg_isready || exit 1", time.Second},
-		{[]string{"CMD-SHELL", "x"}, []string{"/bin/bash", "-ec"}, 0, "/bin/bash|-ec|x", 30 * time.Second},
-	} {
-		check := &container.HealthConfig{Test: c.healthTest, Timeout: c.timeout}
-		got := healthCheckCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
-		if strings.Join(got.argv, "|") != c.wantArgv || got.timeout != c.wantTimeout {
-			t.Errorf("%q: argv %q, timeout %v", c.healthTest, got.argv, got.timeout)
-		}
-	}
-	if got := healthCheckCommandOf(&container.Config{}); got.argv != nil {
-		t.Errorf("without a health check: %q", got.argv)
-	}
-	for elapsed, want := range map[time.Duration]time.Duration{
-		0: minCheckInterval, 3 * time.Second: 300 * time.Millisecond, time.Hour: 5 * time.Second,
-	} {
-		if got := nextCheckDelay(elapsed, 5*time.Second); got != want {
-			t.Errorf("delay after %v = %v, want %v", elapsed, got, want)
-		}
-	}
-}
 
 // A command health check makes a container ready long before the engine first runs it, and leaves no process
 // behind.

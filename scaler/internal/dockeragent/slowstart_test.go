@@ -62,7 +62,7 @@ func TestUnhealthyDependencyFailsWhenItsPortOpensOrItsTimeIsUp(t *testing.T) {
 			db.NetworkSettings.Networks["proxy"] = db.NetworkSettings.Networks["own"]
 			db.NetworkSettings.Networks["proxy"].IPAddress = netip.MustParseAddr("127.0.0.1")
 		} else {
-			db.State.StartedAt = time.Now().Add(slowProbeInterval - maxUnhealthyStart).Format(time.RFC3339Nano)
+			db.State.StartedAt = time.Now().Add(time.Second/4 - time.Minute).Format(time.RFC3339Nano)
 		}
 		d.mu.Lock()
 		observe(d, appContainer(0, "db"+awaitsStart, false), db)

@@ -35,7 +35,7 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consum
 	}
 	for name, w := range d.workloadByName {
 		for _, r := range w.planner.Replicas() {
-			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].wasReady {
+			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].WasReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.
 				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.planner.PausesToSleep})
 			}

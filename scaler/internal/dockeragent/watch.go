@@ -21,6 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -295,8 +296,8 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	}
 	if old := d.workloadByContainer[id]; old != nil && (info == nil || old.workloadKey != info.workloadKey()) {
 		old.planner.RemoveContainer(id)
-		if r := old.readiness[id]; r != nil && r.cancelProbing != nil {
-			r.cancelProbing()
+		if r := old.readiness[id]; r != nil {
+			r.Close()
 		}
 		d.cachedGraph = nil
 		delete(old.containers, id)
@@ -315,7 +316,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		w = &workload{
 			workloadKey: info.workloadKey(),
 			containers:  map[string]*containerInfo{},
-			readiness:   map[string]*readiness{},
+			readiness:   map[string]*readiness.State{},
 		}
 		d.workloads[w.workloadKey] = w
 	}
@@ -325,7 +326,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	}
 	d.workloadByContainer[id], w.containers[id] = w, info
 	d.updateReadiness(w, info)
-	info.state.WasReady = w.readiness[id].wasReady
+	info.state.WasReady = w.readiness[id].WasReady
 	info.state.FormerName = d.renames[id].formerName
 	w.planner.IdleTimeout = info.idleTimeout()
 	previousReplicas := w.planner.DesiredReplicas()

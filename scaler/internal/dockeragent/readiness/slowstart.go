@@ -1,4 +1,4 @@
-package dockeragent
+package readiness
 
 import (
 	"context"
@@ -23,32 +23,37 @@ func couldNotRun(result *container.HealthcheckResult) bool {
 }
 
 // mayStillBeStarting reports whether a container's failing health check says nothing yet about its start.
-func (r *readiness) mayStillBeStarting(now time.Time, info *containerInfo) bool {
-	return !r.wasReady && !info.isHealthCheckBroken && !r.isPortOpen && now.Sub(info.state.StartedAt) < maxUnhealthyStart
+func (r *State) mayStillBeStarting(now time.Time, target *Target) bool {
+	return !r.WasReady && !target.isHealthCheckBroken && !r.isPortOpen && now.Sub(target.StartedAt) < maxUnhealthyStart
 }
 
-// watchUnhealthyStart publishes w when its unhealthy container can no longer be just slow.
-func (d *Driver) watchUnhealthyStart(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
+// IsBroken reports whether the container is unhealthy, and cannot just be slow.
+func (r *State) IsBroken(now time.Time, target *Target) bool {
+	return target.health == unhealthy && !r.mayStillBeStarting(now, target)
+}
+
+// watchUnhealthyStart reports when an unhealthy container can no longer be just slow.
+func (r *State) watchUnhealthyStart(ctx context.Context, target *Target) {
 	for {
-		isPortOpen := info.acceptsConnections(ctx)
-		d.mu.Lock()
+		isPortOpen := target.acceptsConnections(ctx)
+		r.monitor.mu.Lock()
 		r.isPortOpen = isPortOpen
-		isOver := w.readiness[info.state.ID] != r || !r.mayStillBeStarting(time.Now(), info)
+		isOver := r.isClosed || !r.mayStillBeStarting(time.Now(), target)
 		if isOver {
-			d.publishWorkload(w)
+			r.listener.OnChange()
 		}
-		d.mu.Unlock()
+		r.monitor.mu.Unlock()
 		if isOver || !notify.Sleep(ctx, slowProbeInterval) {
 			return
 		}
 	}
 }
 
-func (info *containerInfo) acceptsConnections(ctx context.Context) bool {
-	if info.address == "" || info.port == 0 {
+func (target *Target) acceptsConnections(ctx context.Context) bool {
+	if target.Address == "" || target.Port == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultProbeTimeout)
 	defer cancel()
-	return info.newProber().Probe(ctx, info.address, info.port, &function.Health{}) == nil
+	return target.newProber().Probe(ctx, target.Address, target.Port, &function.Health{}) == nil
 }

@@ -1,4 +1,4 @@
-package dockeragent
+package readiness
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -64,34 +65,34 @@ func nextCheckDelay(elapsed, engineInterval time.Duration) time.Duration {
 
 // checkUntilReady runs a starting container's health check until it passes. ctx is canceled if the engine
 // reports the container's health first.
-func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
+func (r *State) checkUntilReady(ctx context.Context, target *Target) {
 	for startedAt := time.Now(); ; {
 		select {
-		case d.healthCheckSlots <- struct{}{}:
+		case r.monitor.healthCheckSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		lastLine, err := runHealthCheck(ctx, d.engine, info.state.ID, info.healthCommand)
-		<-d.healthCheckSlots
+		lastLine, err := runHealthCheck(ctx, r.monitor.engine, target.ID, target.healthCommand)
+		<-r.monitor.healthCheckSlots
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			d.markReady(ctx, w, r, info)
+			r.markReady(ctx, target)
 			return
-		case info.fallbackProbe != nil && info.address != "" && cannotRun(err):
-			d.opts.Log.Info("cannot run the health check, requesting its URL instead", "container", info.state.Name, "err", err)
-			d.probeUntilReady(ctx, w, r, info)
+		case target.fallbackProbe != nil && target.Address != "" && cannotRun(err):
+			r.monitor.log.Info("cannot run the health check, requesting its URL instead", "container", target.Name, "err", err)
+			r.probeUntilReady(ctx, target)
 			return
 		case errors.Is(err, errCheckUnkillable), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
 			errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
-			d.opts.Log.Info("cannot run the health check early, waiting for the engine to run it",
-				"container", info.state.Name, "err", err)
+			r.monitor.log.Info("cannot run the health check early, waiting for the engine to run it",
+				"container", target.Name, "err", err)
 			return
 		case errors.Is(err, errCheckFailed) && time.Since(startedAt) > notReadyReportDelay:
-			d.reportNotReady(ctx, w, r, info, unhealthyCondition("its health check fails: "+cmp.Or(lastLine, err.Error())))
+			r.reportNotReady(ctx, unhealthyCondition("its health check fails: "+cmp.Or(lastLine, err.Error())))
 		}
-		if !notify.Sleep(ctx, nextCheckDelay(time.Since(startedAt), info.healthInterval)) {
+		if !notify.Sleep(ctx, nextCheckDelay(time.Since(startedAt), target.healthInterval)) {
 			return
 		}
 	}
@@ -154,4 +155,13 @@ exit 0`
 		Cmd: []string{"/bin/sh", "-c", script, markerEnvVar},
 	})
 	return err == nil && exitCode == 0
+}
+
+// IsHealthCheck reports whether command is the container's health check, or the script of killCheckProcesses.
+func IsHealthCheck(config *container.Config, command string) bool {
+	if strings.Contains(command, checkMarkerEnv+"=") {
+		return true
+	}
+	argv := healthCheckCommandOf(config).argv
+	return strings.TrimSpace(command) == strings.TrimSpace(strings.Join(argv, " "))
 }
