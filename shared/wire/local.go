@@ -78,6 +78,8 @@ type LocalWorkload struct {
 	Busy string `json:"busy,omitempty"`
 	// NeededByDeployment says why a deployment needs the function to stay awake. Unlike Busy, it wakes no other function.
 	NeededByDeployment string `json:"neededByDeployment,omitempty"`
+	// HeldByDeployment says why an unfinished deployment keeps the function from starting, and what to run.
+	HeldByDeployment string `json:"heldByDeployment,omitempty"`
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.
 	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.

@@ -12,6 +12,7 @@ const (
 	UnknownDependency Kind = "unknown-dependency"
 	GroupWait         Kind = "group-wait"
 	KEDAConflict      Kind = "keda-conflict"
+	CannotWake        Kind = "cannot-wake"
 )
 
 // describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
@@ -38,6 +39,11 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Reason = "Each can stop pods that the other needs, which cuts their calls."
 				note.Remedy = `Set SlimFaas/Autoscaler to "external", and let KEDA wake the function, ` +
 					"as in docs/guides/autoscaling.md#keda."
+			case wire.NoteKind_NOTE_KIND_CANNOT_WAKE:
+				note.Kind = CannotWake
+				note.Text = name + " cannot wake, because its deployment is unfinished."
+				note.Reason = formatDetail("Cause: ", n.GetDetail())
+				note.Remedy = "Finish the deployment with that command."
 			default:
 				continue
 			}

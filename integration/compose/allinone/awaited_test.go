@@ -75,6 +75,7 @@ func TestWakeAfterNoStartWaitsForMigration(t *testing.T) {
 	p.compose("up", "--no-start")
 	const advice = "migrate has not run; run in the project unmigrated: docker compose up -d web"
 	awaitOutput(t, "explain web", advice, true)
+	awaitOutput(t, "doctor", advice, true) // while it sleeps
 	if status, body, _ := sendRequest(t, http.MethodPost, "/async-function/web/hello/x"); status != http.StatusAccepted {
 		t.Fatalf("the async call got %d %s, want 202", status, body)
 	}

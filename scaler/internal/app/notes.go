@@ -32,6 +32,13 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 	}
 	functions := a.workloads.Snapshot().Functions
 	for _, name := range slices.Sorted(maps.Keys(functions)) {
+		if f := functions[name]; f.HoldReason != "" && f.DesiredReplicas == 0 { // once woken, it is reported as not ready
+			add(&wire.StatusNote{
+				Kind:     wire.NoteKind_NOTE_KIND_CANNOT_WAKE,
+				Function: name,
+				Detail:   f.HoldReason,
+			})
+		}
 		if functions[name].CompetesWithKEDA {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: name})
 		}

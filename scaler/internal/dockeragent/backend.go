@@ -94,6 +94,7 @@ func (d *Driver) publishWorkload(w *workload) {
 	d.recordSleep(w, &state)
 	state.Busy = d.busyReason(w, time.Now())
 	state.NeededByDeployment = w.deploymentNeed.Reason
+	state.HeldByDeployment = w.holdWarning
 	state.AmbiguousNames = d.ambiguousNamesOf(w)
 	d.describeReachability(w, &state)
 	if !d.publishedState.Publish(state) {

@@ -125,6 +125,8 @@ type Workload struct {
 	BusyReason string
 	// DeploymentReason says why a deployment needs the workload to stay awake, or is empty.
 	DeploymentReason string
+	// HoldReason says why an unfinished deployment keeps the workload from starting, or is empty.
+	HoldReason string
 	// HasFrozenReplica means that a process sleeps in a paused container, which Replicas does not list. A request
 	// with ForceStop makes it a terminating replica.
 	HasFrozenReplica bool

@@ -258,6 +258,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		NoScaleDownReason:   src.NoScaleDown,
 		BusyReason:          src.Busy,
 		DeploymentReason:    src.NeededByDeployment,
+		HoldReason:          src.HeldByDeployment,
 		SharesHostAddress:   src.SharesAddress,
 		StartsWhenCalled:    src.StartsWhenCalled,
 		ReadyFor:            src.ReadyFor,
