@@ -1,6 +1,8 @@
 package raftnode
 
 import (
+	"bytes"
+	"io"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -185,6 +187,41 @@ func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		c.waitForEqualStates()
+	})
+}
+
+// The library receives a snapshot in its main loop, for which its shutdown waits.
+func TestStopDoesNotWaitForIncomingSnapshot(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c, _ := newClusterWithLink(t, LogSegments)
+		c.waitForAdmission()
+		leader, follower := c.nodes[0], c.nodes[1]
+		request := &raft.InstallSnapshotRequest{
+			RPCHeader:       leader.gate.rpcHeader(),
+			SnapshotVersion: raft.SnapshotVersionMax,
+			Term:            leader.Term(),
+			LastLogIndex:    1000,
+			LastLogTerm:     leader.Term(),
+			Configuration:   raft.EncodeConfiguration(leader.raft.GetConfiguration().Configuration()),
+			Size:            1 << 30,
+		}
+		// The sender stalls after more data than it buffers.
+		rest, sender := io.Pipe()
+		defer sender.Close()
+		defer time.AfterFunc(time.Minute, func() { _ = sender.CloseWithError(io.ErrUnexpectedEOF) }).Stop()
+		snapshot := io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest)
+		go func() {
+			_ = leader.network.InstallSnapshot("queue-1", "", request, &raft.InstallSnapshotResponse{}, snapshot)
+		}()
+		time.Sleep(time.Second)
+
+		startedAt := time.Now()
+		if err := follower.Stop(t.Context()); err != nil {
+			t.Errorf("Stop() = %v, want no error", err)
+		}
+		if took := time.Since(startedAt); took > time.Second {
+			t.Errorf("Stop() took %v, want at most 1s", took)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -64,7 +65,7 @@ type StreamOptions struct {
 	MemberResolver   MemberResolver
 }
 
-// NewStreamLayer starts listening. Canceling lifetime aborts dials and closes outgoing connections.
+// NewStreamLayer starts listening. Canceling lifetime aborts dials and reads, and closes outgoing connections.
 func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLayer, error) {
 	listener, err := socket.Listen(lifetime, options.ListenAddress)
 	if err != nil {
@@ -96,7 +97,7 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		}
 		// Bypass the Go scheduler's system call bookkeeping for reads and short writes. This only affects
 		// speed.
-		conn = socket.WithRawSyscalls(conn)
+		conn = newIncomingConn(s.lifetime, socket.WithRawSyscalls(conn))
 		if s.tls == nil {
 			return conn, nil
 		}
@@ -141,6 +142,35 @@ type outgoingConn struct {
 
 func (c *outgoingConn) Close() error {
 	c.cancelCloseOnStop()
+	return c.Conn.Close()
+}
+
+// incomingConn is a connection whose input ends when the node stops. Raft would otherwise receive a whole snapshot
+// before it shuts down. Responses can still be written.
+type incomingConn struct {
+	net.Conn
+	lifetime        context.Context
+	cancelEndOnStop func() bool
+}
+
+func newIncomingConn(lifetime context.Context, conn net.Conn) *incomingConn {
+	return &incomingConn{
+		Conn:            conn,
+		lifetime:        lifetime,
+		cancelEndOnStop: context.AfterFunc(lifetime, func() { _ = conn.SetReadDeadline(time.Now()) }),
+	}
+}
+
+func (c *incomingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err != nil && c.lifetime.Err() != nil {
+		return n, io.EOF // Raft logs any other error
+	}
+	return n, err
+}
+
+func (c *incomingConn) Close() error {
+	c.cancelEndOnStop()
 	return c.Conn.Close()
 }
 
