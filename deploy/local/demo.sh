@@ -53,7 +53,7 @@ second_edge_port=30022
 if (: <>/dev/tcp/127.0.0.1/$second_edge_port) 2>/dev/null; then
   echo "port $second_edge_port is in use, so the demo runs one edge instead of two"
 else
-  export DEMO_EDGES=2
+  set -- "$1" -f=deploy/local/two-edges.yaml "${@:2}"
 fi
 
 # The supervisor must be make's child, because make passes SIGTERM only to that. The reader must not be the

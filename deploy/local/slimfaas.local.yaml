@@ -4,7 +4,7 @@ name: slimfaas-demo
 
 cluster:
   nodes: 3     # queue nodes: 1, 3 or 5
-  edges: ${DEMO_EDGES:-1}   # `make run` sets 2; edge n listens on entrypointPort + n
+  # edges: 2   # set by two-edges.yaml; edge n listens on entrypointPort + n
   scalers: 2   # they elect a leader
   entrypointPort: 30021   # the dashboard is on this port + 10, unless pagePort is set
   # tls: true  # mutual TLS between the programs; or SLIMFAAS_LOCAL_TLS=true
