@@ -173,7 +173,7 @@ func TestDialsShareAnAnswerForASecond(t *testing.T) {
 		fx.expectDial(nil)
 		fx.expectLookups(1)
 		fx.zone.Store(&taken)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		fx.expectDial(staleaddr.ErrReassigned)
 	})
 }
