@@ -76,10 +76,11 @@ func (s *leftoverSearch) scan() (toKill, spared map[int]procInfo) {
 // killAll kills the processes that are not spared, and repeats until none is left. reap must collect exited children
 // and report whether any remain to be waited for.
 func (s *leftoverSearch) killAll(reap func() bool) error {
-	deadline := time.Now().Add(killTimeout)
+	var deadline time.Time       // counts from the first signal, because a scan can be slow
 	killed := map[int]procInfo{} // a dying process loses its mark before it closes its ports
 	for {
 		remaining, _ := s.scan()
+		maps.DeleteFunc(killed, func(pid int, info procInfo) bool { return !isAlive(pid, info.startTicks) })
 		for pid, info := range remaining {
 			if syscall.Kill(pid, syscall.SIGKILL) == nil {
 				killed[pid] = info
@@ -89,12 +90,14 @@ func (s *leftoverSearch) killAll(reap func() bool) error {
 		if len(killed) == 0 && !hasChildren {
 			return nil
 		}
+		if deadline.IsZero() {
+			deadline = time.Now().Add(killTimeout)
+		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("killing child processes: %v still running after %v",
 				slices.Sorted(maps.Keys(killed)), killTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
-		maps.DeleteFunc(killed, func(pid int, info procInfo) bool { return !isAlive(pid, info.startTicks) })
 	}
 }
 
