@@ -115,6 +115,6 @@ func TestOnlyKEDAScalesItsFunction(t *testing.T) {
 	})
 
 	kubectl(t, "annotate", "--overwrite", "-n", namespace, "deployment/mailer", "SlimFaas/Autoscaler=slimfaas")
-	awaitOutput("explain mailer", "autoscaling.md#keda")
+	awaitOutput("explain mailer", "docs/guides/autoscaling.md#keda")
 	awaitOutput("doctor", "Both KEDA and SlimFaas scale mailer")
 }

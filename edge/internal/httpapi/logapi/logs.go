@@ -234,8 +234,10 @@ func (l Routes) streamFunctionLogs(
 				return fmt.Errorf("%w: %s is a WebSocket worker, whose logs SlimFaas cannot read; "+
 					"read them where the worker runs", queueclient.ErrNoLog, f.Name())
 			}
-			if replica == "" && f.Record().GetWanted() == 0 && errors.Is(err, queueclient.ErrNoLog) {
-				return fmt.Errorf("%w: %s is asleep, and no log of an earlier replica is kept", queueclient.ErrNoLog, f.Name())
+			sleepsOnKubernetes := f.Record().GetWorkload() != "" && f.Record().GetWanted() == 0
+			if replica == "" && sleepsOnKubernetes && errors.Is(err, queueclient.ErrNoLog) {
+				return fmt.Errorf("%w: %s is asleep, and Kubernetes keeps no logs of deleted pods",
+					queueclient.ErrNoLog, f.Name())
 			}
 			return err
 		}

@@ -24,7 +24,7 @@ func TestMissingLogOfWorkerIsExplained(t *testing.T) {
 	t.Parallel()
 	fx := apitest.NewFixture(t)
 	fx.AddFunction("remote", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
-	fx.AddFunction("plain", function.Specification{}, &wire.FunctionRecord{})
+	fx.AddFunction("plain", function.Specification{}, &wire.FunctionRecord{Workload: "plain.shop"})
 	logapi.Register(fx.API, logapi.Routes{
 		Queue:       queueWithoutLogs{},
 		ReaderSlots: quota.NewPool("readers", 1, quota.Rule{}),
