@@ -23,6 +23,10 @@ const (
 	followTimeout = 100 * time.Millisecond
 )
 
+// outerSession replaces the session ID 0, which Linux reports for the kernel's own session and for one that began
+// outside the PID namespace. In marks and records, 0 means that the supervisor spares nothing.
+const outerSession = -1
+
 // stopScope says which processes a stop never spares.
 type stopScope struct {
 	sessions map[int]bool // that of the supervisor, and those that have been claimed

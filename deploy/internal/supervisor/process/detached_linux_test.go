@@ -93,6 +93,26 @@ func TestStopSparesOnlyDetachedProcesses(t *testing.T) {
 	}
 }
 
+// In a sandbox or under a minimal init, the supervisor's session has the ID 0.
+func TestDetachedProcessesAreSparedInAnotherPIDNamespace(t *testing.T) {
+	t.Parallel()
+	tests, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const unshare = "unshare --map-root-user --pid --fork --mount-proc"
+	script := unshare + " true || exit 77; exec " + unshare + ` sh -c '"$@"; exit $?' sh "$@"`
+	p := startCommand(t, "sandbox", "sh", "-c", script, "sh", tests, "-test.run=SparesOnlyDetachedProcesses/^a_browser$")
+	waitForExit(t, p)
+	if p.ExitDescription() == "exit status 77" {
+		t.Skip("this user cannot create namespaces")
+	}
+	if p.Failed() {
+		output, _ := os.ReadFile(filepath.Join(testManager.opts.LogDir, p.Name+".log"))
+		t.Errorf("the tests in the namespace ended with %s, want success:\n%s", p.ExitDescription(), output)
+	}
+}
+
 func TestStopEndsUnmarkedDaemonOnThePort(t *testing.T) {
 	t.Parallel()
 	p, child := startDetaching(t, `(env -i PATH="$PATH" PORT=$PORT setsid $LISTEN >log 2>&1 &); exec sleep 1000`, Spec{})

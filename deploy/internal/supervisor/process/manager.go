@@ -176,7 +176,8 @@ func NewManager(o Options) (*Manager, error) {
 		lastWarnings:   map[notice.Owner][]string{},
 	}
 	if o.SpareDetached {
-		m.sessionID, _ = unix.Getsid(0) // cannot fail for the calling process
+		sessionID, _ := unix.Getsid(0) // cannot fail for the calling process
+		m.sessionID = cmp.Or(sessionID, outerSession)
 	}
 	signal.Notify(m.sigchld, unix.SIGCHLD)
 	m.loops.Go(m.forkLoop)

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -63,7 +64,7 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 		pid:        stat.PID,
 		parentPID:  stat.PPID,
 		groupID:    stat.PGRP,
-		sessionID:  stat.Session,
+		sessionID:  cmp.Or(stat.Session, outerSession),
 		isBusy:     stat.State == "R" || stat.State == "D",
 		name:       stat.Comm,
 		startTicks: stat.Starttime,
