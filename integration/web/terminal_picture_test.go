@@ -28,7 +28,7 @@ func TestPicturesOfTerminal(t *testing.T) {
 	run := func(line string) string {
 		process := exec.CommandContext(t.Context(), "bash", "-c", line)
 		process.Dir = project
-		process.Env = []string{path, "HOME=" + home}
+		process.Env = []string{path, "HOME=" + home, "TMPDIR=" + home}
 		output, err := process.Output()
 		if err != nil {
 			t.Fatalf("command %s failed: %v\n%s", line, err, output)
@@ -42,7 +42,7 @@ func TestPicturesOfTerminal(t *testing.T) {
 	url := strings.TrimSpace(run("slimfaas ls | grep -o 'http://[^ ]*'"))
 
 	p := startBrowser(t).newTab()
-	p.emulateDisplay(1040, 270, 1, "dark")
+	p.emulateDisplay(1130, 270, 1, "dark")
 	p.waitFor("the terminal is drawn", `document.body.style =
 		'margin: 20px; font: 15px/1.5 monospace; white-space: pre; overflow: hidden; color: #e6e6e6; background: #1c1c21', true`)
 	recording := &screenRecording{p: p}
