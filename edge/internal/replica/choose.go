@@ -39,7 +39,8 @@ type Lease struct {
 	usesSecondaryPort bool // see UsePort
 	isAdmitted        bool // counted in the replica's admittedCalls
 	isServed          bool // admitted while the replica served everybody
-	isEvent           bool // admitted by admitEvent or admitHandlerCall
+	isEvent           bool // admitted by admitEvent
+	isHandlerCall     bool // admitted by admitHandlerCall
 	isOrdinaryEvent   bool // see countOrdinaryEvent
 }
 

@@ -94,7 +94,7 @@ func (f *Function) IsRestartingSubscriber() bool {
 }
 
 // admitHandlerCall leases a draining replica that takes events, for a call that the function makes to itself. An event
-// handler may be waiting for it. It counts as an event, or a stream of events could keep the drain from ending.
+// handler may be waiting for it. It is no request, or a stream of events could keep the drain from ending.
 func (f *Function) admitHandlerCall(r *Replica) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
@@ -102,8 +102,18 @@ func (f *Function) admitHandlerCall(r *Replica) (*Lease, bool) {
 	lease, ok := f.leaseIfWithinLimits(r, load.NonWaking, leaseHandler)
 	if ok {
 		lease.isAdmitted = true
-		lease.isEvent = true
-		admitted.events++
+		lease.isHandlerCall = true
+		admitted.handlerCalls++
 	}
 	return lease, ok
+}
+
+// foldHandlerCalls makes the handler calls among a report's open calls part of an open delivery, or of a single one if
+// there is none. The drain must wait for them, but would take several for events that pile up.
+func foldHandlerCalls(report *wire.DrainReport, handlerCalls uint32) {
+	report.Open -= handlerCalls
+	if handlerCalls > 0 && report.GetEvents()+report.GetServedEvents() == 0 {
+		report.Open++
+		report.Events++
+	}
 }

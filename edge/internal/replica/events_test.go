@@ -149,3 +149,30 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 	admitted.End()
 	expectReport("1 open, 0 earlier, 0 served, taken true")
 }
+
+func TestCallsOfASubscriberToItselfLookLikeNoStreamOfEvents(t *testing.T) {
+	t.Parallel()
+	s := newSlotFixture(t, 0, 0)
+	s.spec.SubscribeEvents = []function.Subscription{{Name: "news"}}
+	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
+	f := s.function()
+	expectReport := func(when, want string) {
+		t.Helper()
+		r := f.DrainingReplicas()[0]
+		got := fmt.Sprintf("open %d, events %d, taken %t", r.GetOpen(), r.GetEvents(), r.GetHasTakenEvent())
+		if got != want {
+			t.Errorf("report %s = %s, want %s", when, got, want)
+		}
+	}
+	first, _ := f.TryLeaseNested(f)
+	second, _ := f.TryLeaseNested(f)
+	expectReport("during two calls", "open 1, events 1, taken false")
+	first.End()
+	expectReport("after the first call", "open 1, events 1, taken false")
+	event, _ := f.TryLeaseForEvent("f-0")
+	expectReport("during an event and a call", "open 1, events 1, taken false")
+	event.End()
+	expectReport("while the call outlasts the event", "open 1, events 1, taken true")
+	second.End()
+	expectReport("at the end", "open 0, events 0, taken true")
+}

@@ -17,6 +17,7 @@ type admittedCalls struct {
 	served uint32 // while it served everybody
 	events uint32 // see admitEvent
 
+	handlerCalls                uint32      // see admitHandlerCall
 	earlierEvents, servedEvents uint32      // see countOrdinaryEvent
 	hasTakenEvent               atomic.Bool // a delivery of the current drain has ended
 }
@@ -84,6 +85,8 @@ func (l *Lease) endCall() {
 	case l.isEvent:
 		admitted.events--
 		admitted.hasTakenEvent.Store(true)
+	case l.isHandlerCall:
+		admitted.handlerCalls--
 	case l.isServed:
 		admitted.served--
 	default:
@@ -109,13 +112,14 @@ func (s *replicaState) drainReport() *wire.DrainReport {
 		Connections:   s.connections.standingCount,
 		ClosedSilent:  s.connections.closedSilent,
 	}
+	handlerCalls := s.admitted.handlerCalls
 	for c := range s.connections.open {
 		if !c.isStanding || !c.wasAdmitted {
 			continue
 		}
 		switch {
-		case c.lease.isEvent:
-			report.Events--
+		case c.lease.isHandlerCall:
+			handlerCalls--
 		case c.lease.isServed:
 			report.Served--
 		case s.connections.endsAdmitted:
@@ -127,5 +131,6 @@ func (s *replicaState) drainReport() *wire.DrainReport {
 			report.ServedConnections++
 		}
 	}
+	foldHandlerCalls(report, handlerCalls)
 	return report
 }
