@@ -75,6 +75,7 @@ type Inspection struct {
 		Health                struct{ Status string }
 	}
 	Config struct {
+		Hostname     string
 		Image        string
 		Labels       map[string]string
 		Env          []string
@@ -83,6 +84,7 @@ type Inspection struct {
 	}
 	HostConfig struct {
 		AutoRemove  bool
+		NetworkMode string
 		VolumesFrom []string
 	}
 
@@ -132,7 +134,7 @@ type Container struct {
 	dependsOnLabel                 string
 	isFunction, isJob              bool
 	isReplacement                  bool // Compose created it to replace another container
-	isUpdatersCopy                 bool // a tool such as Watchtower has copied Compose's labels onto a newer image
+	isUpdatersCopy                 bool // a tool such as Watchtower has created it with the labels of an earlier one
 	isInCrashLoop                  bool
 	cannotStart                    bool
 	stopTimeout                    time.Duration
@@ -157,7 +159,7 @@ func Read(in *Inspection) Container {
 		isFunction:       function.IsFunction(labels),
 		isJob:            in.IsJob,
 		isReplacement:    labels[LabelReplaces] != "",
-		isUpdatersCopy:   in.namesAnotherImage(),
+		isUpdatersCopy:   in.namesAnotherImage() || in.hasCopiedHostname(),
 		isInCrashLoop:    in.RestartCount >= crashLoopRestarts,
 		stopTimeout:      in.stopTimeout(),
 		commandHash:      hash(append([]string{in.Path}, in.Args...)),
@@ -220,6 +222,15 @@ func (in *Inspection) namesAnotherImage() bool {
 	return named != "" && !isNamed(in.Image) && !isNamed(in.ImageManifestDescriptor.Digest)
 }
 
+// hasCopiedHostname recognizes a copy with the same image, which Watchtower makes of the dependents of an updated
+// container. The default hostname is a container's own short ID, and a copy keeps that of its original.
+func (in *Inspection) hasCopiedHostname() bool {
+	if mode := in.HostConfig.NetworkMode; mode == "host" || strings.HasPrefix(mode, "container:") {
+		return false // the hostname comes with the network
+	}
+	return isShortID(in.Config.Hostname) && !strings.HasPrefix(in.ID, in.Config.Hostname)
+}
+
 func (in *Inspection) stopTimeout() time.Duration {
 	switch seconds := in.Config.StopTimeout; {
 	case seconds == nil:
@@ -235,11 +246,12 @@ func (in *Inspection) stopTimeout() time.Duration {
 // or the new container while it recreates a service.
 func isTemporaryName(name string) bool {
 	prefix, regularName, found := strings.Cut(name, "_")
-	if !found || regularName == "" || len(prefix) != 12 {
-		return false
-	}
-	_, err := strconv.ParseUint(prefix, 16, 64)
-	return err == nil
+	return found && regularName != "" && isShortID(prefix)
+}
+
+func isShortID(text string) bool {
+	_, err := strconv.ParseUint(text, 16, 64)
+	return err == nil && len(text) == 12
 }
 
 func hash(parts []string) string {

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,6 +38,10 @@ func TestWhatHoldsNewContainerAfterEachCommand(t *testing.T) {
 			{"last no-start", notRun},
 			{"updater", wakes},
 			{"job template", wakes},
+		},
+		"*/dependents": {
+			{"updater", wakes},
+			{"no-start", "migrate has not run"},
 		},
 		"*/config": {
 			{"no-start", needsCopy},
@@ -332,13 +337,33 @@ func TestCompose1HoldsOldContainerOnlyDuringReplacement(t *testing.T) {
 func TestOnlyUpdaterMakesCopies(t *testing.T) {
 	t.Parallel()
 	composetest.ForEach(t, "testdata/*/*", func(t *testing.T, lines []composetest.Line) {
+		step, creatingSteps := "", map[string]string{} // by container ID
+		for _, line := range slices.Backward(lines) {
+			step = cmp.Or(line.Step, step)
+			if line.Event.Action == "create" {
+				creatingSteps[line.Event.Actor.ID] = step
+			}
+		}
 		for _, line := range lines {
 			in := composetest.Convert[Inspection](t, line.Inspection)
-			if got, want := Read(&in).isUpdatersCopy, in.Config.Image == "shell:2"; got != want {
+			if got, want := Read(&in).isUpdatersCopy, creatingSteps[in.ID] == "updater"; got != want {
 				t.Fatalf("isUpdatersCopy of %s with the image %s = %v, want %v", in.Name, in.Config.Image, got, want)
 			}
 		}
 	})
+}
+
+func TestChosenOrSharedHostnameMarksNoCopy(t *testing.T) {
+	t.Parallel()
+	const otherID = "71fe9259b6e3"
+	for mode, hostname := range map[string]string{"bridge": "db", "host": otherID, "container:" + otherID: otherID} {
+		in := Inspection{ID: "a297d60de6df"}
+		in.Config.Hostname = hostname
+		in.HostConfig.NetworkMode = mode
+		if Read(&in).isUpdatersCopy {
+			t.Errorf("isUpdatersCopy with the network mode %s and the hostname %s = true, want false", mode, hostname)
+		}
+	}
 }
 
 func TestOldestRecordsAreForgotten(t *testing.T) {

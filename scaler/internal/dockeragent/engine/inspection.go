@@ -99,12 +99,14 @@ func ToComposeInspection(c *container.InspectResponse) *compose.Inspection {
 	if c.State.Health != nil {
 		in.State.Health.Status = string(c.State.Health.Status)
 	}
+	in.Config.Hostname = c.Config.Hostname
 	in.Config.Image = c.Config.Image
 	in.Config.Labels = c.Config.Labels
 	in.Config.Env = c.Config.Env
 	in.Config.AttachStdout = c.Config.AttachStdout
 	in.Config.StopTimeout = c.Config.StopTimeout
 	in.HostConfig.AutoRemove = c.HostConfig.AutoRemove
+	in.HostConfig.NetworkMode = string(c.HostConfig.NetworkMode)
 	in.HostConfig.VolumesFrom = c.HostConfig.VolumesFrom
 	return in
 }

@@ -37,8 +37,8 @@ def trim(container, is_first):
         kept["State"]["Health"] = pick(health, "Status")
     if is_first:
         kept |= pick(container, "Id Created Path Args Image ImageManifestDescriptor")
-        kept["Config"] = pick(container["Config"], "Image Env AttachStdout StopSignal StopTimeout")
-        kept["HostConfig"] = pick(container["HostConfig"], "AutoRemove VolumesFrom")
+        kept["Config"] = pick(container["Config"], "Hostname Image Env AttachStdout StopSignal StopTimeout")
+        kept["HostConfig"] = pick(container["HostConfig"], "AutoRemove NetworkMode VolumesFrom")
     return kept
 
 
@@ -77,12 +77,14 @@ class Project:
         time.sleep(1)  # for its last events
         self.lines.append({"Step": name, "Command": command, "timeNano": time.time_ns()})
 
-    def copy_as_updater(self):
-        """Replaces web as Watchtower does: with the same name and labels, and a newer image."""
-        old = inspect(f"{self.name}-web-1") or inspect(f"{self.name}_web_1")
-        request("DELETE", f"/containers/{old['Id']}?force=1")
-        request("POST", f"/containers/create?name={old['Name']}",
-                {**old["Config"], "Image": "shell:2", "HostConfig": old["HostConfig"]})
+    def copy_as_updater(self, updated="web", dependents=()):
+        """Replaces containers as Watchtower does, with the same name and configuration. Dependents keep their image."""
+        for name in [updated, *dependents]:
+            old = inspect(f"{self.name}-{name}-1") or inspect(f"{self.name}_{name}_1")
+            image = "shell:2" if name == updated else "shell:1"
+            request("DELETE", f"/containers/{old['Id']}?force=1")
+            request("POST", f"/containers/create?name={old['Name']}",
+                    {**old["Config"], "Image": image, "HostConfig": old["HostConfig"]})
         self.step("updater", "true")
 
 
@@ -114,6 +116,17 @@ def migration(p):
     p.copy_as_updater()
     migrate["labels"] = {"SlimFaas/Job": "true"}
     p.step("job template", "V=9 $COMPOSE up --no-start")
+
+
+def dependents(p):
+    p.file["services"] = {
+        "db": service(labels=FUNCTION),
+        "migrate": service("sleep 1", depends_on=["db"]),
+        "web": service(labels=FUNCTION, depends_on={"migrate": COMPLETED}),
+    }
+    p.step("first up", "V=1 $COMPOSE up -d && V=1 $COMPOSE stop")
+    p.copy_as_updater("db", ["migrate", "web"])
+    p.step("no-start", "V=2 $COMPOSE up --no-start")
 
 
 def start_step(p, field):
@@ -174,4 +187,4 @@ with tempfile.TemporaryDirectory() as root:  # the images use the host's program
     subprocess.run("mkdir usr; ln -s usr/bin usr/lib usr/lib64 .; for v in 1 2; do touch $v; tar -c . |"
                    "docker import - shell:$v; done", shell=True, cwd=root, check=True, stdout=subprocess.DEVNULL)
 with concurrent.futures.ThreadPoolExecutor() as pool:
-    list(pool.map(record, sys.argv[2:] or ["migration", "config", "hook", "orphan"]))
+    list(pool.map(record, sys.argv[2:] or ["migration", "dependents", "config", "hook", "orphan"]))
