@@ -39,6 +39,7 @@ func (t *leaderTerm) planTurns(
 			HasProcess:            f.HasProcess(),
 			ScaleInFlight:         st.scaleRequestInFlight || st.scaleOutcomeUnknown,
 			FailsToStart:          failsToStart(f),
+			AwaitsDeployment:      f.HoldReason != "",
 			IsBusyAfterDrain:      st.isBusyAfterDrain(now),
 			StartUnconfirmed:      now.Before(st.startUnconfirmedUntil),
 			AwaitsEarlierRequests: st.drain != nil && st.drain.AwaitsEarlierRequests,

@@ -33,6 +33,8 @@ type Member struct {
 	StartUnconfirmed bool
 	// FailsToStart is true if its replica crashes or cannot be created.
 	FailsToStart bool
+	// AwaitsDeployment is true if it cannot start until a user finishes its deployment. No member waits for it.
+	AwaitsDeployment bool
 	// IsBusyAfterDrain is true if its replica is draining, and did not pass an idle check that began after its calls
 	// had ended or the drain had timed out.
 	IsBusyAfterDrain bool
@@ -266,7 +268,7 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 		if hasTurn && m.ReadyReplicas > 0 {
 			p.servedAt[m.Name] = p.ev.now
 		}
-		if hasTurn || !m.isManaged() || m.Paused || !p.hasWaitingWork(m, p.servedAt[m.Name]) {
+		if hasTurn || !m.isManaged() || m.Paused || m.AwaitsDeployment || !p.hasWaitingWork(m, p.servedAt[m.Name]) {
 			delete(p.waitingSince, m.Name)
 			continue
 		}
@@ -328,6 +330,8 @@ func (p *groupPass) updateYield(holder *Member, waiters []*Member) (reevaluateAt
 	}
 	now, hasWork := p.ev.now, p.hasWork(holder)
 	switch {
+	case holder.AwaitsDeployment:
+		reevaluateAt = now
 	case !p.turn.readyAt.IsZero():
 		reevaluateAt = p.turn.readyAt.Add(holder.Spec.Group.MinStay)
 		if slices.ContainsFunc(p.usersOf(holder), func(f *Function) bool { return f.NeededByJob }) {
