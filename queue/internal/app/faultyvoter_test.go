@@ -75,6 +75,22 @@ func TestNodeWithFullDiskGetsNoVote(t *testing.T) {
 	})
 }
 
+func TestLongElectionTimeoutAllowsSlowVoter(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		withLongTimeout := func(config *Config) { config.ElectionTimeout = 3 * time.Second }
+		c := newCluster(t, 1, withLongTimeout)
+		c.submitCalls(1)
+		c.startJoiningNode("fast", withLongTimeout)
+		c.startJoiningNode("slow", withLongTimeout)
+		slow := &c.members[len(c.members)-1]
+		link := testkit.NewProxy(t, slow.RaftAddress)
+		link.SetFaults(testkit.Faults{Delay: 600 * time.Millisecond})
+		slow.RaftAddress = link.Addr()
+		c.mustRunCommand("add", "fast", "slow", "--wait", "30s")
+		c.mustRunCommand("remove", "fast", "--allow-even", "--wait", "30s")
+	})
+}
+
 // The voter finds out that it is cut off only when its requests time out.
 func TestTransferToVoterThatReachesNobodyIsRefused(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {

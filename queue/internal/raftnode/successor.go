@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
@@ -55,13 +56,16 @@ func (n *Node) checkSuccessor(ctx context.Context, name string) error {
 }
 
 // CheckFollower returns an error unless a majority can rely on the named member: it responds, may vote, stores every
-// entry that this leader has now, and is then within MaxCatchUpLag. ctx must have a deadline.
+// entry that this leader has now, and is then within MaxCatchUpLag.
 func (n *Node) CheckFollower(ctx context.Context, name string) error {
+	// One election timeout for the response, and one for the entries. Operators raise it for slow disks and links.
+	ctx, cancel := context.WithTimeout(ctx, max(time.Second, 2*n.config.ElectionTimeout))
+	defer cancel()
 	_, err := n.probeFollower(ctx, name)
 	return err
 }
 
-// probeFollower is like CheckFollower, and also returns the member's status.
+// probeFollower is like CheckFollower, and also returns the member's status. ctx must have a deadline.
 func (n *Node) probeFollower(ctx context.Context, name string) (admission.Status, error) {
 	ownStatus := n.peerCoordinator.ownStatus()
 	var status admission.Status

@@ -260,12 +260,6 @@ func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 			return ctx.Err()
 		}
 	}
-	return a.checkFollower(ctx, member)
-}
-
-func (a *Admin) checkFollower(ctx context.Context, member *wire.Member) error {
-	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
-	defer cancel()
 	return a.config.Cluster.CheckFollower(ctx, member.GetName())
 }
 
@@ -327,7 +321,7 @@ func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, 
 		}
 		if _, err := a.queryMember(ctx, m); err != nil {
 			unreachable = append(unreachable, err)
-		} else if err := a.checkFollower(ctx, m); err != nil {
+		} else if err := a.config.Cluster.CheckFollower(ctx, m.GetName()); err != nil {
 			notStoring = append(notStoring, err)
 		}
 	}
