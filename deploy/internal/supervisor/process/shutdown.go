@@ -50,8 +50,11 @@ func (p *Process) supervise(spec Spec) {
 	}
 	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
 	t.scope = p.newStopScope(spec)
-	if t.scope != nil && !p.wasStopped {
-		t.awaitDetaching()
+	if t.scope != nil {
+		t.addOutsideListeners()
+		if !p.wasStopped {
+			t.awaitDetaching()
+		}
 	}
 	p.leftDescendants = !p.wasStopped && t.refresh() && len(t.members) > 0
 	if t.terminate(spec.GracePeriod) {
@@ -88,6 +91,24 @@ type processTree struct {
 	signaled map[int]uint64
 	// groupIsEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
 	groupIsEmpty bool
+}
+
+// addOutsideListeners adds a server that a daemon outside the tree, such as Gradle's, runs for the command. Only the
+// record has its processes, and sweepLoop would spare them with the daemon.
+func (t *processTree) addOutsideListeners() {
+	t.refresh()
+	t.root.recordMu.Lock()
+	outside := maps.Clone(t.root.recordedMembers)
+	t.root.recordMu.Unlock()
+	maps.DeleteFunc(outside, func(pid int, info procInfo) bool {
+		return t.members[pid].pid != 0 || t.spared[pid].pid != 0 || !isAlive(pid, info.startTicks)
+	})
+	t.scope.claimListeners(outside)
+	for pid, info := range outside {
+		if t.scope.sessions[info.sessionID] {
+			t.members[pid] = info
+		}
+	}
 }
 
 // terminate sends the stop signal and waits for the tree to exit. It reports whether the grace period ran out.
