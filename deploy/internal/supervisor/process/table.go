@@ -91,3 +91,15 @@ func ReadMark(pid int) (stateDir, name string) {
 	name, _, _ = strings.Cut(envValue(pid, envProcessMark), "#")
 	return envValue(pid, envStateDir), name
 }
+
+// SeesLiveMark reports whether the process pid belongs to a running command of p's supervisor, or to another
+// supervisor. A mark alone does not show that: a spared daemon keeps it, and passes it to all that it starts later.
+func (p *Process) SeesLiveMark(pid int) bool {
+	mark := envValue(pid, envProcessMark)
+	if envValue(pid, envStateDir) != p.manager.opts.StateDir {
+		return mark != ""
+	}
+	p.manager.mu.Lock()
+	defer p.manager.mu.Unlock()
+	return p.manager.liveMarks[mark]
+}

@@ -135,12 +135,9 @@ func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, n
 			now.Sub(foreign.forwarderCandidateSince) < forwarderSocketDelay {
 			continue
 		}
-		if pid, _ := ports.FindOwner(s); pid != 0 {
-			// ReadMark returns a name only for a process that a SlimFaas supervisor started.
-			if _, name := process.ReadMark(pid); name != "" {
-				foreign.forwarderCandidateSince = time.Time{} // another supervised process owns it, so it is no forwarder
-				continue
-			}
+		if pid, _ := ports.FindOwner(s); pid != 0 && l.process.SeesLiveMark(pid) {
+			foreign.forwarderCandidateSince = time.Time{} // another supervised process owns it, so it is no forwarder
+			continue
 		}
 		return s, true
 	}
