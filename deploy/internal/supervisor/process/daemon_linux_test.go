@@ -2,6 +2,7 @@ package process
 
 import (
 	"fmt"
+	"os/exec"
 	"testing"
 )
 
@@ -16,5 +17,35 @@ func TestStopEndsServerThatAnOutsideDaemonRuns(t *testing.T) {
 		client.SetDetectedPort(daemon.declaredPorts[0])
 		client.Stop(nil)
 		wantAlive(t, task, wantSpared)
+	}
+}
+
+// PostgreSQL forks a backend with its own session for each client, and waits for them after SIGTERM.
+func TestLastChanceReachesForkedWorkersWithALogFile(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 is not installed")
+	}
+	const server = `exec python3 >log 2>&1 -c 'import os, signal, time
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+if os.fork():
+    os.wait()
+else:
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    os.setsid()
+    %s'`
+	for name, c := range map[string]struct {
+		child      string
+		wantSpared bool
+	}{
+		"a backend": {`open("pid", "w").write(str(os.getpid())); time.sleep(1000)`, false},
+		"a browser": {`os.execlp("sh", "sh", "idle.sh")`, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p, child := startDetaching(t, fmt.Sprintf(server, c.child), Spec{GracePeriod: 2 * lastChance})
+			p.Stop(nil)
+			wantAlive(t, child, c.wantSpared)
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
@@ -52,7 +53,7 @@ func startDetaching(t *testing.T, script string, spec Spec) (p *Process, child p
 		t.Skip("python3 is not installed")
 	}
 	port := int(netip.MustParseAddrPort(testkit.FreeAddresses(t, 1)[0]).Port())
-	spec.GracePeriod, spec.Ports = time.Minute, []int{port}
+	spec.GracePeriod, spec.Ports = cmp.Or(spec.GracePeriod, time.Minute), []int{port}
 	p, dir := startScript(t, fmt.Sprintf("export PORT=%d\n%s%s", port, scriptPrelude, script), spec)
 	testkit.Eventually(t, testkit.Deadline, "the pid is written", func() bool {
 		text, _ := os.ReadFile(filepath.Join(dir, "pid"))

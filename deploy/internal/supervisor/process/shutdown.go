@@ -135,6 +135,7 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 		select {
 		case <-lastChanceTimer.C:
 			t.refresh()
+			t.addForkedWorkers()
 			for _, pid := range slices.Sorted(maps.Keys(t.members)) {
 				t.signalThroughWrappers(t.members[pid])
 			}
@@ -151,6 +152,17 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 		}
 		if !t.refresh() {
 			return false
+		}
+	}
+}
+
+// addForkedWorkers takes back the spared processes that are copies of a member, which may be waiting for them.
+// PostgreSQL's backends have their own sessions, so they look detached if it logs to a file.
+func (t *processTree) addForkedWorkers() {
+	for pid, info := range t.spared {
+		if _, hasParent := t.members[info.parentPID]; hasParent && info.isFork {
+			t.members[pid] = info
+			delete(t.spared, pid)
 		}
 	}
 }

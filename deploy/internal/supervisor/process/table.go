@@ -17,6 +17,7 @@ type procInfo struct {
 	startTicks uint64
 	isZombie   bool // exited, but not yet reaped
 	isBusy     bool // running, or waiting for a CPU or the disk
+	isFork     bool // has not executed another program since its parent forked it
 
 	// The CPU time of the process, and that of the children it has reaped. Both are set only on Linux.
 	cpuTime, childCPUTime time.Duration

@@ -18,10 +18,11 @@ func adoptOrphans() error { return nil }
 // killed supervisor keep running until the next supervisor starts and kills them.
 func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// SRUN and SZOMB of sys/proc.h.
+// SRUN, SZOMB and P_EXEC of sys/proc.h.
 const (
 	statusRunnable = 2
 	statusZombie   = 5
+	flagExec       = 0x4000
 )
 
 func readProcess(pid int) (procInfo, error) {
@@ -43,6 +44,7 @@ func procInfoOf(k *unix.KinfoProc) procInfo {
 		groupID:    int(k.Eproc.Pgid),
 		sessionID:  sessionID,
 		isBusy:     k.Proc.P_stat == statusRunnable,
+		isFork:     k.Proc.P_flag&flagExec == 0,
 		name:       unix.ByteSliceToString(k.Proc.P_comm[:]),
 		startTicks: uint64(startTime.Sec)*1_000_000 + uint64(startTime.Usec),
 		isZombie:   k.Proc.P_stat == statusZombie,

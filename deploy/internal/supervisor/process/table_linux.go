@@ -56,6 +56,7 @@ const clockTick = 10 * time.Millisecond
 
 // readStat converts /proc/PID/stat to a procInfo.
 func readStat(proc procfs.Proc) (procInfo, error) {
+	const flagForkNoExec = 0x40 // PF_FORKNOEXEC
 	stat, err := proc.Stat()
 	if err != nil {
 		return procInfo{}, err
@@ -68,6 +69,7 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 		isBusy:     stat.State == "R" || stat.State == "D",
 		name:       stat.Comm,
 		startTicks: stat.Starttime,
+		isFork:     stat.Flags&flagForkNoExec != 0,
 		// State X is dead and Z is zombie. A process whose main thread has exited is shown as Z while its
 		// other threads still run.
 		isZombie:     stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
