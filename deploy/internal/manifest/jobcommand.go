@@ -3,6 +3,7 @@ package manifest
 import (
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -119,7 +120,7 @@ func findComputedProgram(file *syntax.File, call *syntax.CallExpr, env Variables
 		case *syntax.CmdSubst:
 			return words[0]
 		case *syntax.CallExpr:
-			if len(n.Args) > 0 && slices.Contains([]string{".", "source"}, n.Args[0].Lit()) {
+			if len(n.Args) > 0 && slices.Contains([]string{".", "read", "source"}, n.Args[0].Lit()) {
 				return words[0]
 			}
 		}
@@ -158,8 +159,9 @@ func lastCall(file *syntax.File) *syntax.CallExpr {
 	return nil
 }
 
-// isOpenEnded reports whether arguments continue call, the last command of a script: the script has one line of code,
-// or not even a newline follows that command. The last line of a longer script is often just `echo done`.
+// isOpenEnded reports whether arguments continue call, the last command of a script: not even a newline follows
+// that command, or the script has one line of code and call does not place the arguments itself. The last line of a
+// longer script is often just `echo done`.
 func isOpenEnded(text string, file *syntax.File, call *syntax.CallExpr) bool {
 	joinLines := strings.NewReplacer("\\\n", "").Replace
 	last := file.Stmts[len(file.Stmts)-1]
@@ -169,7 +171,9 @@ func isOpenEnded(text string, file *syntax.File, call *syntax.CallExpr) bool {
 		}
 	}
 	end := min(int(last.End().Offset()), len(text))
-	if code := text[file.Stmts[0].Pos().Offset():end]; !strings.Contains(joinLines(code), "\n") {
+	readArgs := countReadArgs(call)
+	placesArgs := readArgs == nil || *readArgs > 0
+	if code := text[file.Stmts[0].Pos().Offset():end]; !placesArgs && !strings.Contains(joinLines(code), "\n") {
 		return true
 	}
 	return !last.Semicolon.IsValid() && strings.Trim(joinLines(text[end:]), " \t") == ""
@@ -183,9 +187,9 @@ func isAllArgs(word *syntax.Word) bool {
 }
 
 // countReadArgs returns the highest n of a script's $n, or nil if the script can read any number of arguments.
-func countReadArgs(file *syntax.File) *int {
+func countReadArgs(script syntax.Node) *int {
 	highest, readsAll, shifts := 0, false, false
-	syntax.Walk(file, func(n syntax.Node) bool {
+	syntax.Walk(script, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.FuncDecl: // it has arguments of its own
 			return false
@@ -256,13 +260,18 @@ func approximateFields(word *syntax.Word, env Variables) []string {
 	return strings.Fields(text.String())
 }
 
-// approximateValue returns the value of $NAME or ${NAME:-default}.
+// approximateValue returns the value of $NAME, or of a form with a default such as ${NAME:-default}.
 func approximateValue(p *syntax.ParamExp, env Variables) string {
 	if p.Param == nil {
 		return ""
 	}
-	value := env[p.Param.Value]
-	if value == "" && p.Exp != nil && p.Exp.Op == syntax.DefaultUnsetOrNull {
+	value, isSet := env[p.Param.Value]
+	if value != "" || p.Exp == nil {
+		return value
+	}
+	replacesEmpty := p.Exp.Op == syntax.DefaultUnsetOrNull || p.Exp.Op == syntax.AssignUnsetOrNull
+	replacesUnset := p.Exp.Op == syntax.DefaultUnset || p.Exp.Op == syntax.AssignUnset
+	if replacesEmpty || (replacesUnset && !isSet) {
 		return strings.Join(approximateFields(p.Exp.Word, env), " ")
 	}
 	return value
@@ -271,12 +280,12 @@ func approximateValue(p *syntax.ParamExp, env Variables) string {
 // takesArgs reports whether words after argv are arguments of a program that argv has already chosen.
 func takesArgs(argv []string) bool {
 	for i, word := range argv {
-		switch name := word[strings.LastIndex(word, "/")+1:]; {
+		switch {
 		case word == "eval", word == "trap":
 			return false
 		case isShell(word):
 			return shellTakesArgs(argv[i+1:])
-		case slices.Contains(launcherNames, name):
+		case isLauncher(word):
 		case belongsToLauncher(word):
 		case i > 0 && argv[i-1] == "flock", i > 1 && argv[i-2] == "sudo" && argv[i-1] == "-u": // a file or a user
 		default:
@@ -284,6 +293,14 @@ func takesArgs(argv []string) bool {
 		}
 	}
 	return false
+}
+
+// isLauncher is false for a relative path such as bin/command, which is the project's own program.
+func isLauncher(word string) bool {
+	if path.IsAbs(word) {
+		word = path.Base(word)
+	}
+	return slices.Contains(launcherNames, word)
 }
 
 func isShell(word string) bool {
