@@ -65,6 +65,9 @@ func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 	if call == nil || !isOpenEnded(text, file, call) || slices.ContainsFunc(call.Args, isAllArgs) {
 		return text, countReadArgs(file)
 	}
+	if onlySetsStatus(file, call) {
+		return text, countReadArgs(file)
+	}
 	// This is before any redirection, because dash begins a new command at bash's `&>`.
 	end := min(int(call.End().Offset()), len(text))
 	script = text[:end] + ` "$@"` + text[end:]
@@ -82,6 +85,16 @@ func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 		return text, countReadArgs(file)
 	}
 	return script, nil
+}
+
+// onlySetsStatus reports whether call just ends a longer script, as in `./purge || exit 1`, and so would ignore
+// arguments that were meant for an earlier command.
+func onlySetsStatus(file *syntax.File, call *syntax.CallExpr) bool {
+	if len(call.Args) == 0 || file.Stmts[0].Cmd == call {
+		return false
+	}
+	name := call.Args[0].Lit()
+	return slices.Contains([]string{":", "false", "true"}, name) || (name == "exit" && len(call.Args) > 1)
 }
 
 // misusesAllArgs reports whether a script has "$@" after eval, which executes it, or after `sh -c SCRIPT`, which drops
