@@ -59,8 +59,10 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 		return
 	}
 	body := resp.Body
-	// Closing may block. Cancelling ctx would go unnoticed while the transport waits for the caller's next message.
-	defer x.trackBody(resp, replica.GRPC, func() { go func() { _ = body.Close() }() })()
+	// From here on, the transport does not watch ctx while it waits for the caller's next message, or for the replica
+	// to read.
+	defer context.AfterFunc(ctx, func() { _ = body.Close() })()
+	defer x.trackBody(resp, replica.GRPC, func() { cancel(nil) })()
 	// The HTTP/2 transport does not reveal how many bytes it has buffered. Reporting 0 flushes after every
 	// read.
 	err = f.relayResponse(w, x, resp, func() int { return 0 })
