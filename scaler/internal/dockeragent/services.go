@@ -28,6 +28,7 @@ type serviceContainer struct {
 	// oneOff is set, instead of aliases, for a container of `docker compose run`.
 	oneOff       *containerInfo
 	isOnlyListed bool // see containerInfo
+	sidecar      sidecar
 }
 
 // isServiceContainer reports whether Compose created the container. Clones and job runs only imitate its labels.
@@ -43,6 +44,7 @@ func newServiceContainer(info *containerInfo) *serviceContainer {
 		stopSignal:   cmp.Or(signalNumber(info.inspected.Config.StopSignal), unix.SIGTERM),
 		aliases:      map[string][]string{},
 		isOnlyListed: info.isOnlyListed,
+		sidecar:      info.asSidecar(),
 	}
 	if s.Kind == compose.OneOff {
 		s.oneOff = info
@@ -114,6 +116,7 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	}
 	mayUseFunctions := len(d.directDependencies(&after)) > 0 || before.oneOff != nil || after.oneOff != nil
 	affectsFunctions = affectsFunctions || (before.state != after.state && mayUseFunctions)
+	affectsFunctions = affectsFunctions || !before.sidecar.startedAt.Equal(after.sidecar.startedAt)
 	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
 		names := findAmbiguousNames(d.services)
 		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)

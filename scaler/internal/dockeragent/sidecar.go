@@ -1,0 +1,50 @@
+package dockeragent
+
+import (
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+)
+
+// sidecar describes a running service that is not a function, and has joined the namespaces of other containers. If
+// one of those stops, the sidecar is killed or cut off from it, and no wake repairs that.
+type sidecar struct {
+	ownerIDs  [3]string // of its network, PID and IPC namespaces; empty for those that it has not joined
+	startedAt time.Time
+}
+
+// asSidecar returns the zero value if the container is not a sidecar.
+func (info *containerInfo) asSidecar() (s sidecar) {
+	if info.compose.Kind != compose.Service || !info.compose.IsDirectClient || !info.hasProcess() {
+		return sidecar{}
+	}
+	config := info.inspected.HostConfig
+	for i, mode := range []string{string(config.NetworkMode), string(config.PidMode), string(config.IpcMode)} {
+		if id, isJoined := strings.CutPrefix(mode, "container:"); isJoined {
+			s.ownerIDs[i] = id
+			s.startedAt = info.state.StartedAt
+		}
+	}
+	return s
+}
+
+// sidecarReason names a sidecar that would break if w went to sleep, or returns "". The caller holds d.mu.
+func (d *Driver) sidecarReason(w *workload) string {
+	var service string
+	for _, s := range d.services {
+		for _, id := range s.sidecar.ownerIDs {
+			owner := w.containers[id]
+			if owner == nil || owner.pausesToSleep() || owner.spec.ReplicasMin > 0 {
+				continue
+			}
+			if owner.hasProcess() && s.sidecar.startedAt.After(owner.state.StartedAt) { // or it is already cut off
+				service = max(service, s.Service) // the same one each time
+			}
+		}
+	}
+	if service == "" {
+		return ""
+	}
+	return "a stop would break the running service " + service + ", which has joined it with network_mode:, pid: or ipc:"
+}

@@ -1,0 +1,49 @@
+package dockeragent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
+	t.Parallel()
+	const mode = "container:wiki-app" // Compose replaces service:app with the container's ID
+	type project struct{ app, sidecar *container.InspectResponse }
+	for name, c := range map[string]struct {
+		edit     func(project)
+		wantBusy bool
+	}{
+		"network_mode":     {func(project) {}, true},
+		"pid":              {func(p project) { p.sidecar.HostConfig = &container.HostConfig{PidMode: mode} }, true},
+		"ipc":              {func(p project) { p.sidecar.HostConfig = &container.HostConfig{IpcMode: mode} }, true},
+		"another owner":    {func(p project) { p.sidecar.HostConfig.NetworkMode = "container:vpn" }, false},
+		"stopped":          {func(p project) { p.sidecar.State.Status = container.StateExited }, false},
+		"already cut off":  {func(p project) { p.app.State.StartedAt = time.Now().Format(time.RFC3339) }, false},
+		"a function":       {func(p project) { p.sidecar.Config.Labels[label.Function] = "true" }, false},
+		"compose run":      {func(p project) { p.sidecar.Config.Labels[compose.LabelOneOff] = "True" }, false},
+		"app pauses":       {func(p project) { p.app.Config.Labels[function.AnnotationSleepMode] = "pause" }, false},
+		"app never sleeps": {func(p project) { p.app.Config.Labels[function.AnnotationReplicasMin] = "1" }, false},
+	} {
+		p := project{containerOnNetwork("wiki", "app", "proxy"), containerOnNetwork("wiki", "sidecar", "proxy")}
+		p.sidecar.HostConfig.NetworkMode = mode
+		p.sidecar.State.StartedAt = time.Now().Add(-time.Minute).Format(time.RFC3339)
+		delete(p.sidecar.Config.Labels, label.Function)
+		c.edit(p)
+		d := newInertDriver(t)
+		observe(d, p.app)
+		d.applyInspection(p.sidecar.ID, newContainerInfo(p.sidecar, nil, nil), false, nil)
+		if got := d.publishedState.Workload("app").Busy; (got != "") != c.wantBusy {
+			t.Errorf("%s: Busy = %q, want a reason: %t", name, got, c.wantBusy)
+		}
+		d.applyInspection(p.sidecar.ID, nil, false, nil)
+		if got := d.publishedState.Workload("app").Busy; got != "" {
+			t.Errorf("%s: Busy after the sidecar's removal = %q, want it empty", name, got)
+		}
+	}
+}
