@@ -36,8 +36,8 @@ func (r *Report) checkComposeSettings(servicesNode *yaml.Node) {
 	}
 }
 
-// checkComposeStartSteps warns about what Compose does only when it starts a container itself. The container shows no
-// sign of it, so SlimFaas would start it without.
+// checkComposeStartSteps warns about what Compose does only when it starts or stops a container itself. The container
+// shows no sign of it, so SlimFaas would leave it out.
 func (r *Report) checkComposeStartSteps(p *composeProject) {
 	for _, name := range slices.Sorted(maps.Keys(p.services)) {
 		cases := "a clone, and a container that SlimFaas starts after up --no-start or a failed up,"
@@ -62,6 +62,10 @@ func (r *Report) checkComposeStartSteps(p *composeProject) {
 				r.addWarning(commands.Line, name, "SlimFaas starts its containers without "+hook+", even the first time "+
 					"after up --no-start or a failed up; move the commands into its entrypoint")
 			}
+		}
+		if commands := p.field(name, "pre_stop"); len(commands.Content) > 0 {
+			r.addWarning(commands.Line, name,
+				"SlimFaas stops its containers without pre_stop; run the commands when it receives its stop signal")
 		}
 	}
 }

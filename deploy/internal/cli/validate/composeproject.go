@@ -183,6 +183,8 @@ func (r *Report) checkComposeProject(p *composeProject) {
 			continue
 		}
 		r.Functions = append(r.Functions, p.describe(name))
+		r.checkOptionalDependencies(p, name)
+		r.checkSharedFunctionName(p, name)
 		if spec.ReplicasMin > 0 || p.services[name].IsOneShot {
 			continue
 		}
@@ -204,6 +206,30 @@ func (r *Report) checkComposeProject(p *composeProject) {
 		if databaseImage.MatchString(path.Base(p.field(name, "image").Value)) && !isNeeded[name] && !wakesOtherwise {
 			r.addWarning(line, name, "it is a database on which no service in this file depends, so nothing wakes it; "+
 				"name it in the depends_on: of its application, and apply that with docker compose up -d --force-recreate")
+		}
+	}
+}
+
+// checkOptionalDependencies warns about required: false, which Compose does not record on the container.
+func (r *Report) checkOptionalDependencies(p *composeProject, name string) {
+	dependsOn := p.field(name, "depends_on")
+	for _, dependency := range p.added[name] {
+		entry := decodeStringMap(cmp.Or(mappingValue(dependsOn, dependency), &yaml.Node{}))
+		if entry["required"] == "false" && entry["condition"] == "service_healthy" {
+			r.addWarning(dependsOn.Line, name, "SlimFaas cannot see required: false, so calls wait while "+dependency+
+				" is unhealthy; use condition: service_started, and apply that with docker compose up -d --force-recreate")
+		}
+	}
+}
+
+// checkSharedFunctionName warns if an earlier service has the same function name, as when extends copies the label app.
+func (r *Report) checkSharedFunctionName(p *composeProject, name string) {
+	for _, other := range slices.Sorted(maps.Keys(p.services)) {
+		if other < name && p.services[other].Spec != nil && p.functionName(other) == p.functionName(name) {
+			r.addWarning(p.field(name, "labels").Line, name, "it and "+other+" are replicas of one function, "+
+				p.functionName(name)+", with the access rules of only one of them; unless they are interchangeable, "+
+				"give each its own label app")
+			return
 		}
 	}
 }

@@ -41,6 +41,7 @@ func TestWarningsAboutWhatOnlyComposeDoesAtStart(t *testing.T) {
 		`labels: *fn, secrets: [key, password]`:                 "the inline secret password",
 		`labels: *fn, post_start: [{command: chown}]`:           "without post_start",
 		`labels: *fn, pre_start: [{command: migrate}]`:          "without pre_start",
+		`labels: *fn, pre_stop: [{command: save}]`:              "without pre_stop",
 		`labels: {SlimFaas/Job: "true"}, secrets: [password]`:   "its runs lack the inline secret",
 		`labels: *fn, configs: [file], secrets: [key]`:          "",
 		`configs: [inline], post_start: [{command: something}]`: "",
@@ -73,6 +74,27 @@ func TestWarningAboutPortThatNothingLeadsTo(t *testing.T) {
 		findings := checkWithInclude(t, "  mail: {labels: {<<: *fn, "+labels+"}}").Findings
 		if len(findings) != min(len(want), 1) || !strings.Contains(fmt.Sprint(findings), want) {
 			t.Errorf("findings for {%s} = %v, want %q", labels, findings, want)
+		}
+	}
+}
+
+func TestWarningsAboutServicesThatComposeTreatsDifferently(t *testing.T) {
+	t.Parallel()
+	const waitsForDB = `site: {labels: *fn, depends_on: {db: {condition: service_healthy, required: false}}}`
+	for services, want := range map[string]string{
+		`db: {labels: *fn}, ` + waitsForDB: "calls wait while db is unhealthy",
+		`db: {image: db}, ` + waitsForDB:   "",
+
+		`db: {labels: *fn}, site: {labels: *fn, depends_on: {db: {condition: service_healthy}}}`:                  "",
+		`db: {labels: *fn}, site: {labels: *fn, depends_on: {db: {condition: service_started, required: false}}}`: "",
+
+		`a: {labels: {<<: *fn, app: shop}}, b: {extends: a}`:                        "are replicas of one function, shop",
+		`a: {labels: {<<: *fn, app: shop}}, b: {extends: a, labels: {app: office}}`: "",
+		`a: {labels: {<<: *fn, app: shop}}, b: {labels: {app: shop}}`:               "",
+	} {
+		findings := checkWithInclude(t, "  {"+services+"}").Findings
+		if len(findings) != min(len(want), 1) || !strings.Contains(fmt.Sprint(findings), want) {
+			t.Errorf("findings for {%s} = %v, want %q", services, findings, want)
 		}
 	}
 }
