@@ -348,6 +348,11 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.processes = slices.DeleteFunc(s.processes, func(r *restarter) bool { return slices.Contains(processes, r) })
 	s.mu.Unlock()
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
+	remainingProcesses := processes
+	if slices.ContainsFunc(projectParts.Functions, hasTCPPort) {
+		s.stopTCPClients(projectParts.Functions, processes)
+		remainingProcesses = nil
+	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
@@ -358,7 +363,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 		})
 		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
 	})
-	shutdownAll(processes)
+	shutdownAll(remainingProcesses)
 	for _, r := range processes {
 		s.portAllocator.Release(r.allocatedPort)
 	}

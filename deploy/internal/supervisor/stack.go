@@ -16,6 +16,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -365,9 +366,8 @@ func newStack(
 	return st
 }
 
-// run starts all processes, waits for ctx, and stops them in order. The edges go first, so that no new call
-// arrives, then the scalers, then the functions. The queue goes last, because edges and scalers close their
-// sessions with it.
+// run starts all processes, waits for ctx, and stops them in order. The queue goes last, because edges and scalers
+// close their sessions with it.
 func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAPI func(context.Context) error) error {
 	// The API outlives ctx, because the scalers use it until they have stopped.
 	apiCtx, stopAPI := context.WithCancel(context.WithoutCancel(ctx))
@@ -403,13 +403,10 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 	}
 	<-ctx.Done()
 	s.opts.Log.Info("stopping")
-	shutdownAll(s.edges)
-	shutdownAll(s.scalers)
+	s.stopEdgesAndScalers()
 	stopAPI()
-	s.mu.Lock()
-	s.stopping = true
-	s.mu.Unlock()
-	wg.Go(func() { shutdownAll(s.processes) })
+	processes := s.takeProcesses()
+	wg.Go(func() { shutdownAll(processes) })
 	wg.Go(s.jobRunner.Stop)
 	s.fleet.Stop()
 	wg.Wait()
@@ -418,6 +415,31 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 		return cause
 	}
 	return nil
+}
+
+// stopEdgesAndScalers stops the edges first, so that no new call arrives. If they serve a TCP port, they instead
+// outlast its possible clients, which have no other way to their database.
+func (s *stack) stopEdgesAndScalers() {
+	functions := s.fleet.Functions()
+	if !slices.ContainsFunc(functions, hasTCPPort) {
+		shutdownAll(s.edges)
+		shutdownAll(s.scalers)
+		return
+	}
+	s.stopTCPClients(functions, s.takeProcesses())
+	shutdownAll(s.scalers) // before the job runs, which a scaler would record as failed
+	s.jobRunner.Stop()
+	shutdownAll(s.edges)
+}
+
+// takeProcesses returns the long-running processes, which the caller must stop. No project can add one afterwards.
+func (s *stack) takeProcesses() []*restarter {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopping = true
+	processes := s.processes
+	s.processes = nil
+	return processes
 }
 
 // startComponent starts a component and keeps it running.

@@ -29,6 +29,16 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 	return nil
 }
 
+// Functions returns the definitions of the fleet's functions, in no particular order.
+func (f *Fleet) Functions() (functions []manifest.Function) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, w := range f.workloads {
+		functions = append(functions, w.fn)
+	}
+	return functions
+}
+
 // Remove drains and stops functions, each before those that it depends on. They stay published meanwhile, so that the
 // edges close their standing connections and their last requests can make calls. It then announces the removal, and
 // calls waitUnpublished to wait until the edges know of it.
