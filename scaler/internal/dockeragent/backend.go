@@ -137,6 +137,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 		state.Image = primary.image
 		state.ConfigID = primary.state.ID
 		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
+		w.closeIfAccessRulesConflict(primary, &state)
 	}
 	if w.planner.HasFrozenReplica() {
 		state.Annotations[orchestrator.AnnotationFrozen] = "true"

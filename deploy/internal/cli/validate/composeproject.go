@@ -227,7 +227,7 @@ func (r *Report) checkSharedFunctionName(p *composeProject, name string) {
 	for _, other := range slices.Sorted(maps.Keys(p.services)) {
 		if other < name && p.services[other].Spec != nil && p.functionName(other) == p.functionName(name) {
 			r.addWarning(p.field(name, "labels").Line, name, "it and "+other+" are replicas of one function, "+
-				p.functionName(name)+", with the access rules of only one of them; unless they are interchangeable, "+
+				p.functionName(name)+", which other access rules can make private; unless they are interchangeable, "+
 				"give each its own label app")
 			return
 		}

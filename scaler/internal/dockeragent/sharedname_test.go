@@ -1,0 +1,50 @@
+package dockeragent
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+func TestServicesWithOneNameAndOtherAccessRulesArePrivate(t *testing.T) {
+	t.Parallel()
+	type labels = map[string]string
+	const (
+		visibility = function.AnnotationDefaultVisibility
+		paths      = function.AnnotationPathsStartWithVisibility
+		key        = function.AnnotationRequireKey
+	)
+	for name, c := range map[string]struct {
+		older, newer labels
+		want         function.Visibility
+	}{
+		"no rules":         {nil, nil, function.Public},
+		"the same rules":   {labels{paths: "Private:/a", key: "ci"}, labels{paths: "Private:/a", key: "ci"}, function.Public},
+		"a new rule":       {nil, labels{paths: "Private:/a", key: "true"}, function.Public},
+		"the same service": {labels{visibility: "Private", compose.LabelService: "web"}, nil, function.Public},
+		"a private one":    {labels{visibility: "Private"}, nil, function.Private},
+		"a private path":   {labels{paths: "Private:/a"}, labels{paths: "Private:/b"}, function.Private},
+		"another key":      {labels{key: "ci"}, labels{key: "true"}, function.Private},
+		"allowed networks": {labels{function.AnnotationTCPAllowFrom: "10.0.0.0/8"}, nil, function.Private},
+	} {
+		older, newer := containerOnNetwork("shop", "admin", "proxy"), containerOnNetwork("shop", "web", "proxy")
+		older.Created, newer.Created = "2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"
+		older.Config.Labels[label.App], newer.Config.Labels[label.App] = "app", "app"
+		maps.Copy(older.Config.Labels, c.older)
+		maps.Copy(newer.Config.Labels, c.newer)
+		d := newInertDriver(t)
+		observe(d, older, newer)
+		wantVisibility := func(when string, want function.Visibility) {
+			spec, _ := function.Parse("app", d.publishedState.Workload("app").Annotations)
+			if spec.DefaultVisibility != want {
+				t.Errorf("%s: visibility %s = %v, want %v", name, when, spec.DefaultVisibility, want)
+			}
+		}
+		wantVisibility("with both", c.want)
+		observeRemoval(d, older)
+		wantVisibility("after the removal", function.Public)
+	}
+}
