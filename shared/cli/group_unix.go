@@ -3,56 +3,36 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
-	"os/signal"
 	"strconv"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // processGroup is a command and the processes that it starts.
 type processGroup struct {
 	pgid          int
-	terminal      *os.File // the terminal whose foreground this group has taken over, or nil
+	terminal      *jobControl // nil if there is no controlling terminal
 	watchdog      *exec.Cmd
 	watchdogStdin io.WriteCloser
 }
 
-// startInProcessGroup starts a command in its own process group. If this process is in the foreground of the terminal
-// on stdin, the new group becomes the foreground group, so that it can read input and receives Ctrl-C.
+// startInProcessGroup starts a command in its own process group.
 func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
-	g := &processGroup{}
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {
-		g.terminal = in
-		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
-		// Disable Ctrl-Z. The command inherits the ignored signal. If it were suspended, the user's shell
-		// would not notice, because the shell waits only for this process.
-		signal.Ignore(syscall.SIGTSTP)
-	}
-	err := command.Start()
-	if g.terminal != nil {
-		// Ignoring SIGTTOU lets this process write to the terminal from the background, and later return to
-		// the foreground.
-		signal.Ignore(syscall.SIGTTOU)
-	}
-	if err != nil {
+	g := &processGroup{terminal: prepareJobControl(command)}
+	if err := command.Start(); err != nil {
 		g.close()
 		return nil, fmt.Errorf("starting the command: %w", err)
 	}
 	g.pgid = command.Process.Pid
 	g.startWatchdog()
+	if g.terminal != nil {
+		g.terminal.start(g.pgid)
+	}
 	return g, nil
-}
-
-// isForeground reports whether this process belongs to the terminal's foreground process group.
-func isForeground(terminal *os.File) bool {
-	foregroundGroup, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
-	return err == nil && foregroundGroup == syscall.Getpgrp()
 }
 
 // startWatchdog starts a shell that kills the group if this process dies. This process renews a distributed
@@ -81,14 +61,28 @@ func (g *processGroup) close() {
 		_ = g.watchdog.Wait()
 	}
 	if g.terminal != nil {
-		_ = unix.IoctlSetPointerInt(int(g.terminal.Fd()), unix.TIOCSPGRP, syscall.Getpgrp())
+		g.terminal.close()
 	}
 }
 
-// exitStatus returns the status that a shell would report.
-func exitStatus(state *os.ProcessState) int {
-	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return 128 + int(status.Signal())
+// wait waits until the command has ended. It returns the status that a shell would report, and a description of it.
+func (g *processGroup) wait(command *exec.Cmd) (status int, description string) {
+	// Wait cannot report that a process has stopped, so it only finishes copying the output.
+	defer func() { _ = command.Wait() }()
+	for {
+		var state syscall.WaitStatus
+		_, err := syscall.Wait4(command.Process.Pid, &state, syscall.WUNTRACED, nil)
+		needsTerminal := state.StopSignal() == syscall.SIGTTIN || state.StopSignal() == syscall.SIGTTOU
+		switch {
+		case errors.Is(err, syscall.EINTR):
+		case err != nil:
+			return 1, err.Error()
+		case state.Exited():
+			return state.ExitStatus(), "exit status " + strconv.Itoa(state.ExitStatus())
+		case state.Signaled():
+			return 128 + int(state.Signal()), "signal: " + state.Signal().String()
+		case needsTerminal && g.terminal != nil:
+			g.terminal.commandStopped <- struct{}{}
+		}
 	}
-	return state.ExitCode()
 }

@@ -33,4 +33,8 @@ func (g *processGroup) terminate() {
 	_ = exec.Command("taskkill", "/F", "/T", "/PID", strconv.Itoa(g.process.Pid)).Run()
 }
 
-func exitStatus(state *os.ProcessState) int { return state.ExitCode() }
+// wait waits until the command has ended. It returns the exit status, and a description of it.
+func (g *processGroup) wait(command *exec.Cmd) (status int, description string) {
+	_ = command.Wait() // the result is in ProcessState
+	return command.ProcessState.ExitCode(), command.ProcessState.String()
+}

@@ -100,9 +100,11 @@ func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, arg
 	}
 	defer group.close()
 	exited := make(chan struct{})
+	var status int // like statusText, may be read only after exited is closed
+	var statusText string
 	go func() {
 		defer close(exited)
-		_ = command.Wait() // the result is in ProcessState
+		status, statusText = group.wait(command)
 	}()
 
 	renewCtx, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
@@ -129,12 +131,11 @@ func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, arg
 	stopRenewing()
 	<-renewalEnded
 
-	status := exitStatus(command.ProcessState)
 	switch {
 	case renewalErr != nil && (mustStopCommand || errors.Is(renewalErr, errLockLost)):
 		return fmt.Errorf("lost the lock while %s ran: %w", argv[0], renewalErr)
 	case status != 0:
-		return exitError{fmt.Errorf("%s failed: %v", argv[0], command.ProcessState), status}
+		return exitError{fmt.Errorf("%s failed: %s", argv[0], statusText), status}
 	}
 	return nil
 }
