@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -34,6 +35,7 @@ var errLockLost = errors.New("the lock has expired, or was deleted or replaced")
 // belong to another holder's version.
 type lease struct {
 	edge     *Edge
+	connect  Connect
 	scope    dataScope
 	name     string
 	holderID string
@@ -42,16 +44,20 @@ type lease struct {
 	etag                string    // ETag of the last version known to be ours; empty if there is none
 	renewedAt           time.Time // when the last successful write was sent; zero if the lock is not held
 	writeOutcomeUnknown bool      // a write failed in a way that may still have stored the value
+	closeReopenedTunnel func()    // closes edge if reopenTunnel has opened it
 }
 
-func newLease(e *Edge, scope dataScope, name string, ttl time.Duration) *lease {
+func newLease(e *Edge, connect Connect, scope dataScope, name string, ttl time.Duration) *lease {
 	host, _ := os.Hostname() // informational only
 	return &lease{
 		edge:     e,
+		connect:  connect,
 		scope:    scope,
 		name:     name,
 		ttl:      ttl,
 		holderID: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text()),
+
+		closeReopenedTunnel: func() {},
 	}
 }
 
@@ -70,6 +76,9 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, progressOut io.
 		err := l.createOrRenew(ctx, l.ttl/3)
 		if err == nil {
 			return nil
+		}
+		if ctx.Err() == nil && l.isTunnelClosed(err) {
+			return fmt.Errorf("kubectl port-forward exited; run the command again: %w", err)
 		}
 		reachedEdge = reachedEdge || httpStatusOf(err) != 0
 		// Give up if the edge has never responded, unless the request merely timed out, or if the error is
@@ -222,9 +231,63 @@ func (l *lease) fetchAndUpdateETag(ctx context.Context) (holder, etag string, er
 	return holder, etag, err
 }
 
-// sendRequest sends one request for the lock's key, and returns the response's body and ETag. A POST writes
-// holderID.
+// isTunnelClosed reports whether a request was not sent because the port-forward to the edge has ended, as it does
+// when the edge's pod is replaced.
+func (l *lease) isTunnelClosed(err error) bool {
+	netErr, ok := errors.AsType[*net.OpError](err)
+	usesTunnel := l.edge.onClose != nil
+	return usesTunnel && ok && netErr.Op == "dial" && !netErr.Timeout()
+}
+
+// reopenTunnel connects from scratch. ctx limits the attempt, but not the life of the new tunnel.
+func (l *lease) reopenTunnel(ctx context.Context) error {
+	tunnelCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	// connect can outlast its context, for example while kubectl's credential plugin waits for a login. That must
+	// not delay stopping the command.
+	var edge *Edge
+	connected := make(chan error, 1)
+	go func() {
+		var err error
+		edge, err = l.connect(tunnelCtx)
+		connected <- err
+	}()
+	var err error
+	select {
+	case err = <-connected:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		cancel()
+		return fmt.Errorf("restarting kubectl port-forward: %w", err)
+	}
+	l.closeReopenedTunnel()
+	l.edge = edge
+	l.closeReopenedTunnel = func() {
+		edge.Close()
+		cancel()
+	}
+	return nil
+}
+
+// sendRequest is like sendOnce, but the lock's holder reopens a tunnel that has closed. A waiter does not: if the user
+// has switched kubectl's context, it would take the lock of another cluster.
 func (l *lease) sendRequest(
+	ctx context.Context, timeout time.Duration, method string, query url.Values, header http.Header,
+) (value, etag string, err error) {
+	value, etag, err = l.sendOnce(ctx, timeout, method, query, header)
+	if l.renewedAt.IsZero() || !l.isTunnelClosed(err) {
+		return value, etag, err
+	}
+	if err := l.reopenTunnel(ctx); err != nil {
+		return "", "", err
+	}
+	return l.sendOnce(ctx, timeout, method, query, header)
+}
+
+// sendOnce sends one request for the lock's key, and returns the response's body and ETag. A POST writes
+// holderID.
+func (l *lease) sendOnce(
 	ctx context.Context, timeout time.Duration, method string, query url.Values, header http.Header,
 ) (value, etag string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -68,7 +68,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			if c.Flags().Changed("wait") {
 				giveUpAt = time.Now().Add(*wait)
 			}
-			lockLease := newLease(e, scope, args[0], *ttl)
+			lockLease := newLease(e, cs.connect, scope, args[0], *ttl)
+			defer func() { lockLease.closeReopenedTunnel() }()
 			err := lockLease.acquire(ctx, giveUpAt, c.ErrOrStderr())
 			if err == nil {
 				err = runHoldingLock(ctx, c, lockLease, args[1:])
