@@ -30,7 +30,8 @@ type phase int
 const (
 	phaseRegistering phase = iota // nothing may be sent before the response to the registration
 	phaseActive
-	phaseDraining // open calls continue, new ones are rejected
+	phaseFinishing // open calls and events continue, new calls are rejected
+	phaseDraining  // the worker is unregistered, and new events are rejected too
 	phaseClosed
 )
 
@@ -113,10 +114,13 @@ func (c *conn) serve() {
 }
 
 // acceptsCallsLocked reports whether the worker accepts new calls of the given kind, now or once it is
-// registered. An unresponsive worker still accepts events, because no other worker can receive them on its
-// behalf. c.mu must be held.
+// registered. An unresponsive or finishing worker still accepts events, because no other worker can receive them
+// on its behalf. c.mu must be held.
 func (c *conn) acceptsCallsLocked(kind callKind) bool {
-	return c.phase < phaseDraining && (kind == kindEvent || !c.unresponsive.Load())
+	if kind == kindEvent {
+		return c.phase < phaseDraining
+	}
+	return c.phase < phaseFinishing && !c.unresponsive.Load()
 }
 
 // enqueueCall queues ca for a concurrency slot; the decision arrives on ca.slotGranted. It returns false if
@@ -127,7 +131,7 @@ func (c *conn) enqueueCall(ca *call) bool {
 	if !c.acceptsCallsLocked(ca.kind) {
 		return false
 	}
-	if ca.kind == kindEvent && c.phase == phaseActive {
+	if ca.kind == kindEvent && c.phase != phaseRegistering {
 		ca.slotGranted <- true
 		return true
 	}
@@ -159,6 +163,9 @@ func (c *conn) dispatchWaitingCallsLocked() {
 			ca.responseSpool.functionName = c.function.GetName()
 		}
 		ca.slotGranted <- accepted
+	}
+	if c.phase == phaseFinishing && len(c.activeCalls) == 0 {
+		c.stopEventsLocked() // or a steady flow of them could keep the backlog from emptying
 	}
 	if c.phase == phaseDraining && len(c.activeCalls) == 0 && c.backlogBytes.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "please reconnect")
@@ -202,20 +209,42 @@ func (c *conn) findCall(id string, kind callKind) *call {
 	return nil
 }
 
-// startDrain stops new calls, and asks the worker to reconnect once its open calls have finished or
-// Options.DrainTimeout has passed.
-func (c *conn) startDrain() {
+// finishCalls stops new calls, and asks the worker to reconnect once its open calls have finished or
+// Options.DrainTimeout has passed. The worker cannot connect elsewhere until then, so it still gets its events.
+func (c *conn) finishCalls() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.finishCallsLocked()
+}
+
+func (c *conn) finishCallsLocked() {
 	switch c.phase {
 	case phaseRegistering:
 		c.closeLocked(websocket.CloseTryAgainLater, "the edge is shutting down")
 	case phaseActive:
-		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
-		c.hub.scheduleUnregister(c.id)
+		c.phase = phaseFinishing
+		c.drainTimer = time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
+		c.hub.scheduleRegister(c)
 		c.dispatchWaitingCallsLocked()
-	case phaseDraining, phaseClosed:
+	case phaseFinishing, phaseDraining, phaseClosed:
 	}
+}
+
+// startDrain is like finishCalls, but stops events at once. It is for a worker that may have lost its permissions or
+// its name.
+func (c *conn) startDrain() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.finishCallsLocked()
+	if c.phase == phaseFinishing {
+		c.stopEventsLocked()
+	}
+}
+
+// stopEventsLocked moves a connection from phaseFinishing to phaseDraining. c.mu must be held.
+func (c *conn) stopEventsLocked() {
+	c.phase = phaseDraining
+	c.hub.scheduleUnregister(c.id)
 }
 
 // forceDrain closes a draining connection that still has open calls. The worker protocol does not show

@@ -254,7 +254,7 @@ func (h *Hub) Run(ctx context.Context) {
 	h.draining = true
 	h.mu.Unlock()
 	for _, c := range h.allConns() {
-		c.startDrain()
+		c.finishCalls()
 	}
 	defer time.AfterFunc(h.DrainTimeout+closeLingerTimeout, h.cancel).Stop()
 	h.connGoroutines.Wait()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -73,6 +74,34 @@ func TestShutdownFinishesOpenCallsAndRejectsWaitingOnes(t *testing.T) {
 	if !websocket.IsCloseError(worker.readErr, websocket.CloseGoingAway) {
 		t.Errorf("connection ended with %v, want a request to reconnect", worker.readErr)
 	}
+	mustReceive(t, "Run to return", stopped)
+	edge.awaitNoLeaks()
+}
+
+func TestShutdownDeliversEventsWhileCallsAreOpen(t *testing.T) {
+	t.Parallel()
+	edge := newTestEdge(t, testTimeout)
+	stop, stopped := edge.start()
+	worker := edge.mustConnectWorker(1)
+	worker.startCall(kindAsync, "open")
+	request := mustReceive(t, "the request", worker.requests)
+
+	stop()
+	mustReceive(t, "the rejection of a new call", worker.startCall(kindSync, "new"))
+	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "news")); got.status != message.StatusEventSent {
+		t.Errorf("status of the event = %d (%v), want %d", got.status, got.err, message.StatusEventSent)
+	} else {
+		testkit.Eventually(t, testTimeout, "the worker is registered for events only", func() bool {
+			return edge.queue.isUnresponsive(worker.conn.id)
+		})
+	}
+
+	worker.conn.startDrain() // as after the revocation of its key
+	got := mustReceive(t, "the second event", worker.startCall(kindEvent, "secret"))
+	if !errors.Is(got.err, errWorkerNotAccepting) {
+		t.Errorf("error of an event after the loss of permissions = %v, want %v", got.err, errWorkerNotAccepting)
+	}
+	worker.respond(request, http.StatusOK)
 	mustReceive(t, "Run to return", stopped)
 	edge.awaitNoLeaks()
 }

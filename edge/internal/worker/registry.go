@@ -308,13 +308,13 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	if c.phase >= phaseDraining {
 		return nil
 	}
-	// Silent means that the worker does not respond to pings.
+	// Silent means that the worker gets events, but no new calls.
 	return &wire.WorkerJoin{
 		Function: c.function,
 		Worker: &wire.Worker{
 			Id:         c.id,
 			Function:   c.function.GetName(),
-			Silent:     c.unresponsive.Load(),
+			Silent:     !c.acceptsCallsLocked(kindSync),
 			MaxMessage: uint64(c.maxMessageBytes),
 		},
 	}

@@ -173,7 +173,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		}
 		if w.GetSilent() {
 			r.Phase = orchestrator.NotReady
-			r.NotReadyReason = "the worker does not respond to pings"
+			r.NotReadyReason = "the worker does not respond to pings, or its edge is shutting down"
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}
