@@ -221,17 +221,6 @@ func (k *Keys) AuthenticateAndStripKey(h http.Header) (name string, ok bool) {
 	return name, ok
 }
 
-// Version identifies one load of the key file. Compare versions with ==.
-type Version struct{ holders *holdersByHash }
-
-// Version returns the version of the keys that are currently in use.
-func (k *Keys) Version() Version {
-	if k == nil {
-		return Version{}
-	}
-	return Version{k.holders.Load()}
-}
-
 // HolderOf returns the name of a key's holder, or "" if the key is unknown.
 func (k *Keys) HolderOf(key string) (name string) {
 	if k != nil && key != "" {

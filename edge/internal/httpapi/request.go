@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -48,8 +47,8 @@ type RequestInfo struct {
 	ExpectedUnavailable, ResponseAborted bool
 	// ResponseStream is set if the function's response has no known length.
 	ResponseStream counters.Stream
-	// CallerKeysVersion identifies the list of keys in which the caller's key was looked up.
-	CallerKeysVersion apikey.Version
+	// WorkerAuthorization is a worker's Authorization header, before API keys were removed from it.
+	WorkerAuthorization []string
 	// BodyLimit is the maximum size of the request body. A handler may lower it.
 	BodyLimit message.Limit
 	// LiftBodyLimit removes the limit on the size of the request body. It is nil except for a gRPC call under the

@@ -72,7 +72,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	if info.ProjectPort != nil {
 		info.Route = info.ProjectPort.TranslateRoute(requestRoute)
 	}
-	info.CallerKeysVersion = a.CallerKeys.Version() // read first, so that a reload in between is noticed
+	if info.Family == route.Worker {
+		info.WorkerAuthorization = r.Header["Authorization"]
+	}
 	info.Caller = a.authenticate(r, identity.caller)
 	if a.OwnPagesSeeFailures && info.RoutedByHost && isWindowNavigation(r) {
 		fromOwnPage := info.Caller // who the caller is after a reload or a link within the function's origin

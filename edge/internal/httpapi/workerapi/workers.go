@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
@@ -35,7 +36,7 @@ func Register(api *httpapi.API, routes Routes) http.Handler {
 	api.OpenWorkers = routes.AllowAnyone
 	api.SetPrecheck(route.Worker, routes.authenticateWorker)
 	serveConnect := func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		identity, ok := routes.workerIdentity(info)
+		identity, ok := routes.workerIdentity(r, info)
 		if !ok {
 			httpapi.RefuseAccess(w, access.RegisterWorker, access.DenyNoKey)
 			return
@@ -55,10 +56,7 @@ func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, 
 		httpapi.WriteBadRequest(w, "Expected a WebSocket request.")
 		return false
 	}
-	// WebSocket clients often cannot set headers, so the key may be in the URL.
-	_, password, _ := r.BasicAuth()
-	info.Caller.KeyHolder = cmp.Or(info.Caller.KeyHolder, routes.api.CallerKeys.HolderOf(password),
-		routes.api.CallerKeys.HolderOf(r.URL.Query().Get("key")))
+	info.Caller.KeyHolder = credentialsOf(r, info).holder(routes.api.CallerKeys)
 	if info.Caller.KeyHolder == "" {
 		routes.api.AwaitAddress(r, info)
 	}
@@ -69,8 +67,31 @@ func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, 
 	return true
 }
 
+// credentials are the parts of a worker's request that may hold an API key. WebSocket clients often cannot set headers,
+// so the key may be in the URL.
+type credentials struct {
+	header             http.Header
+	password, queryKey string
+}
+
+func credentialsOf(r *http.Request, info *httpapi.RequestInfo) credentials {
+	_, password, _ := r.BasicAuth()
+	header := http.Header{apikey.Header: r.Header[apikey.Header], "Authorization": info.WorkerAuthorization}
+	return credentials{
+		header:   header.Clone(), // the connection outlives the request
+		password: password,
+		queryKey: r.URL.Query().Get("key"),
+	}
+}
+
+// holder returns the name under which the key is listed at the moment, or "" if it is not listed.
+func (c credentials) holder(keys *apikey.Keys) string {
+	name, _ := keys.AuthenticateAndStripKey(c.header.Clone())
+	return cmp.Or(name, keys.HolderOf(c.password), keys.HolderOf(c.queryKey))
+}
+
 // workerIdentity describes an authorized worker to the hub. ok is false if its address has just lost its permissions.
-func (routes Routes) workerIdentity(info *httpapi.RequestInfo) (identity worker.Identity, ok bool) {
+func (routes Routes) workerIdentity(r *http.Request, info *httpapi.RequestInfo) (identity worker.Identity, ok bool) {
 	caller := info.Caller // a copy, because the connection outlives the request
 	if namespace, isReplica := caller.WorkerNamespace(); isReplica {
 		return worker.Identity{Namespace: namespace}, true
@@ -79,10 +100,10 @@ func (routes Routes) workerIdentity(info *httpapi.RequestInfo) (identity worker.
 	switch {
 	case caller.May(access.ChooseWorkerName):
 	case caller.KeyHolder != "":
-		keysVersion := info.CallerKeysVersion
+		presented := credentialsOf(r, info)
 		identity.KeyOwner = caller.KeyHolder
 		identity.AllowExternal = routes.api.OpenWorkers
-		identity.PermissionsChanged = func() bool { return routes.api.CallerKeys.Version() != keysVersion }
+		identity.PermissionsChanged = func() bool { return presented.holder(routes.api.CallerKeys) != caller.KeyHolder }
 	case routes.api.OpenWorkers:
 		identity.AllowExternal = true
 		// A trusted replica may connect before the function table has its address, and is then taken for
