@@ -210,6 +210,20 @@ func (x *exchange) tryDrainBody(status int) bool {
 	return x.controller.SetReadDeadline(time.Time{}) == nil
 }
 
+// isUploading reports whether an attempt is still sending the request body.
+func (x *exchange) isUploading() bool {
+	reader := x.bodyReader.Load()
+	if reader == nil {
+		return false
+	}
+	select {
+	case <-reader.closed:
+		return false
+	default:
+		return true
+	}
+}
+
 // waitForBodyReader waits up to timeout for the body's reader to stop and reports whether it did.
 func (x *exchange) waitForBodyReader(timeout time.Duration) (stopped bool) {
 	reader := x.bodyReader.Load()

@@ -89,6 +89,13 @@ func (f *Forwarder) attemptRequest(
 	if err != nil {
 		x.abortResponse(err)
 	}
+	if x.isUploading() && upstream.UploadOutlivesResponse(r, resp) {
+		// The caller may leave as soon as it has sent the last byte. This also keeps conn from being reused, as the
+		// replica might take a body that it has not read for the next request.
+		stopWatch()
+		_ = flush(w) // if the caller has gone, the upload fails too
+		upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
+	}
 	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.

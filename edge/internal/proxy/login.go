@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
@@ -23,9 +22,6 @@ const (
 	// maxBoundConns limits the idle replica connections that are bound to one connection of a caller. The one that
 	// was used least recently is closed first, and its caller must log in again.
 	maxBoundConns = 16
-	// challengeUploadTimeout is how long a replica that has responded with 401 may leave the request body unread
-	// before the edge gives up the connection, and with it the handshake.
-	challengeUploadTimeout = time.Second
 )
 
 // loginKey identifies a login among those on one connection of a caller.
@@ -197,16 +193,11 @@ func (x *exchange) releaseConn(exchange upstream.Exchange, resp *http.Response) 
 }
 
 // awaitUploadAfterChallenge lets the upload finish if the replica has sent a challenge before reading the body. Other
-// early responses end the upload and close both connections, which would abort the handshake.
+// early errors end the upload and close both connections, which would abort the handshake.
 func (x *exchange) awaitUploadAfterChallenge(resp *http.Response) {
 	if x.body == nil || resp.StatusCode != http.StatusUnauthorized || resp.Close ||
 		!header.HasConnectionLogin(x.inbound.Header) {
 		return
 	}
-	for {
-		bytesRead := x.bodyBytesRead.Load()
-		if x.waitForBodyReader(challengeUploadTimeout) || x.bodyBytesRead.Load() == bytesRead {
-			return
-		}
-	}
+	upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
 }

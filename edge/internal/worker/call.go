@@ -66,11 +66,12 @@ type call struct {
 	// authorized for its function name, but was let in by EDGE_WORKERS_OPEN), which must not receive it.
 	isWithheld bool
 
-	responseDeadline time.Time   // for the response header; zero if none
-	sendMu           sync.Mutex  // held by Send, which Close interrupts
-	requestStarted   atomic.Bool // at least the start of the request was queued for writing
-	requestComplete  atomic.Bool // the end of the request was queued for writing too
-	responseSpool    *spool      // buffers the response body
+	responseDeadline time.Time    // for the response header; zero if none
+	sendMu           sync.Mutex   // held by Send, which Close interrupts
+	requestStarted   atomic.Bool  // at least the start of the request was queued for writing
+	requestComplete  atomic.Bool  // the end of the request was queued for writing too
+	uploadedBytes    atomic.Int64 // how much of a streamed request body has been read
+	responseSpool    *spool       // buffers the response body
 
 	mu           sync.Mutex    // guards the setting of response and failure
 	outcomeReady chan struct{} // closed when response or failure is set
@@ -280,9 +281,9 @@ func (ca *call) SendBody(body io.Reader, length int64) (readErr, writeErr error)
 // starved.
 func (ca *call) streamBody(body io.Reader, length int64) (readErr, writeErr error) {
 	buffer, writeResult := chunkPool.Get().(*[chunkSize]byte), make(chan error, 1)
-	for bytesSent := int64(0); ; {
+	for {
 		n, err := body.Read(buffer[:])
-		bytesSent += int64(n)
+		bytesSent := ca.uploadedBytes.Add(int64(n))
 		if n > 0 {
 			chunk := ca.newFrame(protocol.RequestChunk, buffer[:n])
 			chunk.ctx, chunk.onWritten = ca.ctx, func(err error) { writeResult <- err }

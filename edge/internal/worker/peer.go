@@ -55,11 +55,20 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not accepting calls.")
 			return
 		}
+		var uploadDone chan struct{} // nil unless the body is streamed
 		if requestHeader.Body == nil && requestHeader.ContentLength != 0 {
 			w.WriteHeader(http.StatusProcessing)
-			defer startUpload(ca, r, controller)()
+			uploadDone = make(chan struct{})
+			defer startUpload(ca, r, controller, uploadDone)()
 		}
-		relayResponse(w, controller, ca)
+		resp := relayResponse(w, controller, ca) //nolint:bodyclose // the end of the call frees the body
+		if resp == nil {
+			return
+		}
+		if uploadDone != nil && upstream.UploadOutlivesResponse(r, resp) {
+			upstream.AwaitUpload(uploadDone, &ca.uploadedBytes)
+		}
+		ca.Release(resp)
 	})
 }
 
@@ -93,10 +102,9 @@ func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 	return h, err
 }
 
-// startUpload copies the request body to the worker in the background. The handler must call stop before it
-// returns, because net/http forbids reading the body after that.
-func startUpload(ca *call, r *http.Request, controller *http.ResponseController) (stop func()) {
-	done := make(chan struct{})
+// startUpload copies the request body to the worker in the background, and then closes done. The handler must call
+// stop before it returns, because net/http forbids reading the body after that.
+func startUpload(ca *call, r *http.Request, controller *http.ResponseController, done chan struct{}) (stop func()) {
 	go func() {
 		defer close(done)
 		if readErr, _ := ca.SendBody(r.Body, r.ContentLength); readErr != nil {
@@ -117,9 +125,9 @@ func startUpload(ca *call, r *http.Request, controller *http.ResponseController)
 	}
 }
 
-// relayResponse streams the worker's response to the other edge.
-func relayResponse(w http.ResponseWriter, controller *http.ResponseController, ca *call) {
-	resp, err := ca.ReadResponse(nil) //nolint:bodyclose // the end of the call frees the body
+// relayResponse streams the worker's response to the other edge. It returns nil if there was no response.
+func relayResponse(w http.ResponseWriter, controller *http.ResponseController, ca *call) *http.Response {
+	resp, err := ca.ReadResponse(nil)
 	if err != nil {
 		outcome := outcomeWorkerCanceled
 		if errors.Is(err, errDisconnected) {
@@ -129,7 +137,7 @@ func relayResponse(w http.ResponseWriter, controller *http.ResponseController, c
 		}
 		w.Header().Set(headerOutcome, outcome)
 		rejectPeerRequest(w, http.StatusBadGateway, err.Error())
-		return
+		return nil
 	}
 	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // nil values stop net/http from adding these headers
 	maps.Copy(w.Header(), resp.Header)
@@ -151,5 +159,5 @@ func relayResponse(w http.ResponseWriter, controller *http.ResponseController, c
 		}
 		remainingBytes -= int64(n)
 	}
-	ca.Release(resp)
+	return resp
 }

@@ -1,0 +1,33 @@
+package upstream
+
+import (
+	"net/http"
+	"sync/atomic"
+	"time"
+)
+
+// uploadStallTimeout is how long an upload may make no progress once the replica has responded.
+const uploadStallTimeout = time.Second
+
+// UploadOutlivesResponse reports whether the rest of a request body must still be sent after the end of resp. A handler
+// may acknowledge a request first, and read it afterwards. A body of unknown length is excluded, because it may go on
+// until its sender sees the end of the response.
+func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
+	isSuccess := resp.StatusCode >= 200 && resp.StatusCode <= 299
+	return r.ContentLength > 0 && isSuccess && !resp.Close
+}
+
+// AwaitUpload waits until done is closed, or progress has stopped growing.
+func AwaitUpload(done <-chan struct{}, progress *atomic.Int64) {
+	for {
+		before := progress.Load()
+		select {
+		case <-done:
+			return
+		case <-time.After(uploadStallTimeout):
+		}
+		if progress.Load() == before {
+			return
+		}
+	}
+}
