@@ -78,7 +78,7 @@ func (s *jobWatchSession) waitForJobInCache(ctx context.Context, name string) {
 }
 
 // classifyStartError wraps an error from creating a Job in the matching error of package orchestrator. A
-// missing permission or an exhausted quota counts as ErrUnreachable, so that the run is retried instead of
+// missing permission, and whatever else may pass, counts as ErrUnreachable, so that the run is retried instead of
 // failed.
 func (d *Driver) classifyStartError(err error, namespace string) error {
 	switch {
@@ -87,8 +87,7 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 	case isForbidden(err) && isRBACDenial(err.Error()):
 		d.logMissingPermission("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
 		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
-	case isForbidden(err) && !strings.Contains(err.Error(), "exceeded quota"), apierrors.IsInvalid(err),
-		apierrors.IsBadRequest(err):
+	case isDenied(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
@@ -98,7 +97,7 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 // and not from an admission webhook, whose arbitrary text follows `denied the request`.
 func isRBACDenial(message string) bool {
 	_, afterUser, found := strings.Cut(message, `User "`)
-	return found && strings.Contains(afterUser, `" cannot `) && !strings.Contains(message, "denied the request")
+	return found && strings.Contains(afterUser, `" cannot `) && !isWebhookDenial(message)
 }
 
 // DeleteRun implements orchestrator.Runner. It deletes a run's Job with foreground propagation, so that the
