@@ -26,8 +26,9 @@ const (
 // that the ReplicaSet controller deletes those in the following scale-down. If the scaler may not patch pods
 // (see deploy/kubernetes/components/deletion-cost), the controller chooses the pods by itself.
 //
-// If a patch fails for another reason and the function has an idle check, markVictims returns an error, because
-// the controller might delete a pod that is working.
+// If a patch fails, as while an admission webhook is down, markVictims returns an error, because the controller might
+// delete a pod that is working. A policy that denies the patch would block the scale-down for good, so that is an error
+// only for a function with an idle check.
 func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []string) error {
 	d.mu.Lock()
 	isForbiddenInNamespace := d.cluster == nil || d.cluster.isPodPatchForbidden(o.namespace)
@@ -38,7 +39,7 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 	for _, name := range victims {
 		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
 		switch {
-		case isForbidden(err):
+		case isForbidden(err) && isDenied(err):
 			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete",
 				"namespace", o.namespace, "err", err)
 			return nil
@@ -46,7 +47,11 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 			d.mu.Lock()
 			d.deletionCostSetAt[o.namespace+"/"+name] = time.Now()
 			d.mu.Unlock()
-		case !apierrors.IsNotFound(err) && o.annotations[function.AnnotationIdleCheck] != "":
+		case apierrors.IsNotFound(err):
+		case (isDenied(err) || isWebhookDenial(err.Error())) && o.annotations[function.AnnotationIdleCheck] == "":
+			d.log.Warn("a policy denies setting pod deletion cost, so Kubernetes chooses which pods to delete",
+				"namespace", o.namespace, "err", err)
+		default:
 			return fmt.Errorf("%w: setting the deletion cost of pod %s: %w", orchestrator.ErrRefused, name, err)
 		}
 	}
