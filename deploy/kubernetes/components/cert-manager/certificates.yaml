@@ -12,7 +12,8 @@ spec:
   commonName: SlimFaas internal links
   secretName: slimfaas-authority
   duration: 87600h
-  privateKey: {algorithm: ECDSA, size: 256}
+  # With a new key, programs that were renewed after the CA would reject the others.
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: slimfaas-self-signed}
 ---
 apiVersion: cert-manager.io/v1
