@@ -221,6 +221,9 @@ func (a *App) openFiles() error {
 	if err != nil {
 		return err
 	}
+	mountInfo, _ := os.ReadFile("/proc/self/mountinfo") // absent outside Linux, which means no container
+	warnAboutFileMounts(a.log, string(mountInfo),
+		options.Access.KeysFile, options.Access.OperatorKeysFile, options.Listen.TLSCertFile, options.Listen.TLSKeyFile)
 	a.waitingPage, err = call.ReadWaitingPage(options.Sync.WaitingPageFile)
 	return err
 }
