@@ -59,6 +59,10 @@ func (t *leaderTerm) executePlan(
 		if !input.ObservedRuns[run.Name].StartedAt.IsZero() && !run.HasEnded {
 			delete(t.imageBackoffs, input.imageOf(run)) // the image was pulled
 		}
+		record, reason := queueRecords[run.Name], plan.WaitReasons[run.Name]
+		if run.HasBegun && reason != "" && reason != record.GetDetail() {
+			addReport(newRunReport(record, orchestrator.Run{Detail: reason}, wire.JobRunState_JOB_RUN_STATE_BEGUN))
+		}
 	}
 	reportCount := len(changes)
 	for _, run := range plan.ToMarkBegunAndStart {

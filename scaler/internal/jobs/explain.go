@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -62,7 +63,7 @@ func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, 
 		}
 		if run.HasBegun {
 			explained.State = "Running"
-			explained.Reason = observedRuns[run.Name].Detail
+			explained.Reason = cmp.Or(observedRuns[run.Name].Detail, explained.Reason)
 			running = append(running, explained)
 			continue
 		}

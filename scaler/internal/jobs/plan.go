@@ -59,13 +59,13 @@ type Plan struct {
 	ToRequeue           []Run              // image unavailable: release their slots
 	ToRemove            []string           // stop and remove from the orchestrator
 	FunctionsToWake     []string           // functions that runs depend on
-	WaitReasons         map[string]string  // why each queued run does not begin, by run name
+	WaitReasons         map[string]string  // why each queued or interrupted run does not start, by run name
 	ReplanAt            time.Time          // when to plan again even without an event; zero for never
 	// Dependencies maps each of FunctionsToWake to a job whose run has begun or begins now, or to "" if there is none.
 	Dependencies map[string]string
 
 	blockedBy           map[string]string   // by job: what its first queued run is waiting for
-	unreadyDependencies map[string][]string // by run name: the functions that a queued run is waiting for
+	unreadyDependencies map[string][]string // by run name: the functions that the run is waiting for
 }
 
 // NewPlan decides what to do with every run. It does not modify in.
@@ -84,6 +84,9 @@ func NewPlan(in PlanInput) Plan {
 		observed, exists := in.ObservedRuns[run.Name]
 		if !exists || !observed.Phase.IsTerminal() && !observed.ImageUnavailable {
 			imagesInUse[in.imageOf(run)] = true
+		}
+		if !exists && run.HasStarted {
+			continue // see planInterruptedRun
 		}
 		p.addWakes(run.Spec.DependsOn)
 		p.markInUse(run)
@@ -125,12 +128,30 @@ func (p *Plan) planBegunRun(in PlanInput, run Run) {
 		p.ToRemove = append(p.ToRemove, run.Name)
 	case !exists && run.SpecMissing:
 		// A later response will include Spec, once the earlier runs have been read.
+	case !exists && run.HasStarted:
+		p.planInterruptedRun(in, run)
 	case !exists:
 		p.ToRetryStart = append(p.ToRetryStart, run)
 	case observed.Phase.IsTerminal():
 		p.ToMarkEnded = append(p.ToMarkEnded, observed)
 	case observed.ImageUnavailable:
 		p.ToRequeue = append(p.ToRequeue, run)
+	}
+}
+
+const reasonJobMissing = "the job's configuration no longer exists"
+
+// planInterruptedRun starts a run again that the orchestrator has lost, once its job exists and its dependencies are
+// ready. Until then they are not in use, or an exclusive group and the run could wait for each other.
+func (p *Plan) planInterruptedRun(in PlanInput, run Run) {
+	if _, isConfigured := in.Jobs[run.Job]; !isConfigured {
+		p.WaitReasons[run.Name] = reasonJobMissing
+		return
+	}
+	p.planDependencies(in, run)
+	if p.WaitReasons[run.Name] == "" {
+		p.markInUse(run)
+		p.ToRetryStart = append(p.ToRetryStart, run)
 	}
 }
 
@@ -158,7 +179,7 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 	backoff, inBackoff := in.ImageBackoffs[image]
 	switch {
 	case !isConfigured:
-		p.WaitReasons[run.Name] = "the job's configuration no longer exists"
+		p.WaitReasons[run.Name] = reasonJobMissing
 	case run.DependencyErr != nil: // waking its functions would only make them displace each other
 		p.WaitReasons[run.Name] = run.DependencyErr.Error()
 	case p.blockedBy[run.Job] != "": // later runs of a job do not overtake earlier ones
@@ -171,13 +192,7 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 	case inBackoff && imagesInUse[image]:
 		p.WaitReasons[run.Name] = "another run is retrying the image pull: " + backoff.LastError
 	default:
-		for _, function := range run.Spec.DependsOn {
-			if !in.IsFunctionReady(function, run.Job) {
-				p.WaitReasons[run.Name] = "it is waiting for the function " + function
-				p.unreadyDependencies[run.Name] = append(p.unreadyDependencies[run.Name], function)
-			}
-		}
-		p.addWakes(run.Spec.DependsOn)
+		p.planDependencies(in, run)
 		p.blockedBy[run.Job] = p.WaitReasons[run.Name]
 		if p.blockedBy[run.Job] != "" {
 			return
@@ -187,6 +202,17 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 		p.markInUse(run)
 		p.ToMarkBegunAndStart = append(p.ToMarkBegunAndStart, run)
 	}
+}
+
+// planDependencies wakes a run's dependencies, and records those that it has to wait for.
+func (p *Plan) planDependencies(in PlanInput, run Run) {
+	for _, function := range run.Spec.DependsOn {
+		if !in.IsFunctionReady(function, run.Job) {
+			p.WaitReasons[run.Name] = "it is waiting for the function " + function
+			p.unreadyDependencies[run.Name] = append(p.unreadyDependencies[run.Name], function)
+		}
+	}
+	p.addWakes(run.Spec.DependsOn)
 }
 
 func (p *Plan) addWakes(functions []string) {

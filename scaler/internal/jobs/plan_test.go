@@ -172,3 +172,34 @@ func TestPlanTellsDependenciesInUseFromAwaitedOnes(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestInterruptedRunWaitsForItsJobAndDependencies(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		job, dependency string
+		isCancelled     bool
+		wantPlan        string
+		wantInUse       bool // an exclusive group then holds back the runs that wait for the dependency
+	}{
+		"everything is ready":     {"j", "up", false, "?a !up", true},
+		"the dependency is down":  {"j", "down", false, "!down [a]", false},
+		"the job is gone":         {"gone", "up", false, "[a]", false},
+		"cancelled while waiting": {"gone", "down", true, "~a", false},
+	} {
+		run := withDependencies(begunRun("a"), c.dependency)
+		run.Job = c.job
+		run.HasStarted = true
+		run.CancelRequested = c.isCancelled
+		plan := NewPlan(PlanInput{
+			Runs:            []Run{run},
+			Jobs:            map[string]job.Configuration{"j": {NumberParallelJob: 1}},
+			IsFunctionReady: func(function, _ string) bool { return function == "up" },
+		})
+		if got := formatPlan(plan); got != c.wantPlan {
+			t.Errorf("%s: plan = %q, want %q", name, got, c.wantPlan)
+		}
+		if got := plan.Dependencies[c.dependency] != ""; got != c.wantInUse {
+			t.Errorf("%s: dependency in use = %t, want %t", name, got, c.wantInUse)
+		}
+	}
+}

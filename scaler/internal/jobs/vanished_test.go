@@ -55,7 +55,7 @@ func TestVanishedRunStartsAgainWithOneWarning(t *testing.T) {
 				PublishAddresses:    discardAddresses,
 				Log:                 slog.New(slog.NewTextHandler(&log, nil)),
 			})
-			c.cache.ResetRuns(nil, nil)
+			c.cache.ResetRuns([]orchestrator.Job{{Name: "report", Namespace: "sys"}}, nil)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			c.Lead(ctx, func() uint64 { return 1 })

@@ -27,13 +27,17 @@ func (t *leaderTerm) describeWaits(in PlanInput, plan Plan) (waits []*wire.JobWa
 	for _, run := range in.Runs {
 		observed := in.ObservedRuns[run.Name]
 		hasStarted := run.HasStarted || !observed.StartedAt.IsZero()
+		unready := plan.unreadyDependencies[run.Name]
+		isHeldBack := len(unready) > 0 &&
+			!slices.ContainsFunc(unready, func(function string) bool { return !t.IsStartingOrHeldBack(function) })
 		switch {
 		case run.HasEnded:
 		case hasStarted:
-			wait := describeRetry(run, observed, startErrors[run.Name], in.Now)
+			wait := describeRetry(run, observed, cmp.Or(plan.WaitReasons[run.Name], startErrors[run.Name]), in.Now)
 			if wait == nil {
 				continue
 			}
+			wait.Expected = wait.GetExpected() || isHeldBack
 			if hasRetry[run.Job] {
 				wait.Reason = "" // the queue shows one for each job
 			}
@@ -43,14 +47,11 @@ func (t *leaderTerm) describeWaits(in PlanInput, plan Plan) (waits []*wire.JobWa
 			hasNextRun[run.Job] = true
 			backoff, lacksImage := in.ImageBackoffs[in.imageOf(run)]
 			reason := cmp.Or(plan.WaitReasons[run.Name], observed.Detail, startErrors[run.Name], backoff.LastError)
-			unready := plan.unreadyDependencies[run.Name]
 			// Each new attempt to get an image wakes the dependencies again, which must not hide that it is missing.
-			isHeldBack := len(unready) > 0 && !lacksImage &&
-				!slices.ContainsFunc(unready, func(function string) bool { return !t.IsStartingOrHeldBack(function) })
 			waits = append(waits, &wire.JobWait{
 				Job:      run.Job,
 				Reason:   truncateReason(reason),
-				Expected: isHeldBack || observed.IsInitializing,
+				Expected: (isHeldBack && !lacksImage) || observed.IsInitializing,
 			})
 		}
 	}
@@ -60,7 +61,7 @@ func (t *leaderTerm) describeWaits(in PlanInput, plan Plan) (waits []*wire.JobWa
 
 // describeRetry describes a started run's wait for its next attempt, with the WaitedMs of a wait that begins now. It
 // returns nil if the run is running or has ended.
-func describeRetry(run Run, observed orchestrator.Run, startError string, now time.Time) *wire.JobWait {
+func describeRetry(run Run, observed orchestrator.Run, whyNotStarted string, now time.Time) *wire.JobWait {
 	wait := &wire.JobWait{
 		Job:      run.Job,
 		Run:      run.ID[:],
@@ -78,7 +79,7 @@ func describeRetry(run Run, observed orchestrator.Run, startError string, now ti
 		wait.Expected = true
 		wait.WaitedMs = 0 // the back-off is over
 	default:
-		wait.Reason = truncateReason(cmp.Or(observed.Detail, startError))
+		wait.Reason = truncateReason(cmp.Or(observed.Detail, whyNotStarted))
 	}
 	return wait
 }

@@ -29,7 +29,12 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 		r.runStates.PublishJob(r.describeJob(j))
 	}
 	for _, rn := range r.runs {
-		if _, present := r.jobs[rn.jobName]; present && rn.jobPresence == jobAbsent {
+		if _, present := r.jobs[rn.jobName]; !present || rn.jobPresence != jobAbsent {
+			continue
+		}
+		if len(rn.requestedConfig.DependsOn) > 0 {
+			r.deleteRun(rn.name) // the scaler requests it again once its dependencies are ready
+		} else {
 			r.startIfJobPresent(rn, r.runStates.Run(rn.name))
 		}
 	}

@@ -34,6 +34,20 @@ func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
 	}
 }
 
+func TestInterruptedRunWithDependenciesIsLeftToTheScaler(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "needs-db", "sleep 60", job.Request{DependsOn: []string{"db"}})
+	waitForState(wire.LocalRunRunning)
+	script := r.jobs["script"]
+	r.Remove([]string{"script"})
+	if err := r.Add([]manifest.Job{script}); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.runStates.Run("needs-db").State; got != "" {
+		t.Errorf("state after the job has returned = %q, want no run", got)
+	}
+}
+
 func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
 	t.Parallel()
 	r, waitForState := startScriptRun(t, "dropped-meanwhile", "sleep 60", job.Request{})
