@@ -9,6 +9,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -55,6 +56,10 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	runs = slices.DeleteFunc(runs, func(run container.Summary) bool {
 		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return hasSavedResult[name[1:]] })
 	})
+	if len(runs) > 0 && d.hasSuccessor(ctx) {
+		// The other runs start again, because one that calls SlimFaas would use up its retries in the meantime.
+		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !d.allowsRetry(ctx, run.ID) })
+	}
 	var idsToRemove []string
 	for _, c := range append(clones, runs...) {
 		if label.InNamespace(c.Labels, d.opts.Namespace) {
@@ -67,6 +72,24 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 		return fmt.Errorf("some clones were not removed; run `scaler docker-driver sweep`: %w", err)
 	}
 	return nil
+}
+
+// hasSuccessor reports whether Compose is replacing the agent's container. Compose creates the new one first, under a
+// name that begins with the old one's ID.
+func (d *Driver) hasSuccessor(ctx context.Context) bool {
+	d.mu.Lock()
+	prefix := engine.ShortID(d.ownContainerID) + "_"
+	d.mu.Unlock()
+	containers, err := d.engine.ListByLabels(ctx, compose.LabelProject)
+	return err == nil && slices.ContainsFunc(containers, func(c container.Summary) bool {
+		return strings.HasPrefix(engine.ListedName(&c), prefix)
+	})
+}
+
+// allowsRetry reports whether the run in a container is known to have a BackoffLimit above 0.
+func (d *Driver) allowsRetry(ctx context.Context, id string) bool {
+	c, err := d.engine.InspectContainer(ctx, id)
+	return err == nil && c != nil && c.HostConfig.RestartPolicy.IsOnFailure()
 }
 
 // hasExited reports whether a run's container has exited. Such a container is kept unless its result has been
