@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,6 +62,10 @@ func (t Transport) SendEvent(
 // nil, Response.Stored holds the response with a body of up to wire.MaxResponseBody bytes, which are added to
 // that reservation.
 //
+// A handler that streams its response sends the status before it does the work. A successful response without a
+// length is therefore read to its end, and is an error if it breaks off. If it is still open at ctx's deadline, its
+// status counts, because a handler that carries on regardless would otherwise run once for each attempt.
+//
 // Whatever its method, the request is not repeated if its connection closes, because the queue counts the attempts.
 func (t Transport) SendCall(
 	ctx context.Context, target Target, request *wire.StoredRequest, body *upstream.Body, extraHeaders http.Header,
@@ -69,12 +74,15 @@ func (t Transport) SendCall(
 	s := t.newSendState(&target, request, extraHeaders)
 	s.responseMemory = responseMemory
 	s.successStatuses = target.Spec.Configuration.DefaultAsync.HttpStatusSuccess
-	s.keepsExcerpt = true
+	s.isAsyncCall = true
 	s.reuse = upstream.ReuseIfReliable
 	if body != nil {
 		s.body = *body
 	}
 	err = s.run(ctx)
+	if err == nil && s.streamErr != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("reading the response: %w", cmp.Or(ctx.Err(), s.streamErr))
+	}
 	return s.response, err
 }
 
@@ -90,7 +98,8 @@ type sendState struct {
 	requestHeader   upstream.RequestHeader
 	body            upstream.Body
 	responseMemory  *Reservation
-	keepsExcerpt    bool
+	isAsyncCall     bool
+	streamErr       error // why a streamed response has broken off
 	successStatuses []int // statuses that mean the work is done; never followed as redirects
 	currentRequest  *outboundRequest
 	response        Response
@@ -135,12 +144,23 @@ func (s *sendState) handleResponse(resp *http.Response) {
 	if s.responseMemory != nil && s.nextRequest == nil {
 		s.currentRequest.locationRewriter.Rewrite(resp.Header)
 		s.response.Stored = toStoredResponse(resp, s.responseMemory)
-		return
-	}
-	if s.keepsExcerpt && resp.StatusCode >= 300 {
+	} else if s.isAsyncCall && resp.StatusCode >= 300 {
 		s.response.Stored = readExcerpt(resp)
 	}
-	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
+	s.discardBody(resp)
+}
+
+// discardBody reads what is left of a response: all of it if it streams the work of an async call.
+func (s *sendState) discardBody(resp *http.Response) {
+	claimsCompletion := resp.StatusCode >= 200 && resp.StatusCode < 300 && resp.StatusCode != http.StatusAccepted
+	if !s.isAsyncCall || !claimsCompletion || resp.ContentLength >= 0 {
+		_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
+		return
+	}
+	_, err := io.Copy(io.Discard, resp.Body)
+	if slices.Contains(resp.TransferEncoding, "chunked") { // otherwise even a complete response may end with a reset
+		s.streamErr = err
+	}
 }
 
 // readExcerpt returns the part of a response that a dead letter keeps, or nil if it has no body.

@@ -1,0 +1,75 @@
+package async
+
+import (
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A handler that prints its progress has sent its status before it does the work.
+func TestBrokenStreamedResponseIsNoSuccess(t *testing.T) {
+	for name, c := range map[string]struct {
+		status     int
+		keepResult bool
+		hangs      bool
+		want       wire.TryOutcome
+	}{
+		"crash":                    {status: 200, want: outcomeNoResponse},
+		"crash with a kept result": {status: 200, keepResult: true, want: outcomeNoResponse},
+		"crash after 202":          {status: 202, want: outcomeResponded},
+		"crash after 400":          {status: 400, want: outcomeResponded},
+		"open at the timeout":      {status: 200, hangs: true, want: outcomeResponded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				queue := newFakeQueue(t)
+				startEdge(t, queue).startReplica(func(w http.ResponseWriter, r *http.Request) {
+					_, _ = io.Copy(io.Discard, r.Body)
+					w.WriteHeader(c.status)
+					_, _ = io.WriteString(w, "step 1\n")
+					_ = http.NewResponseController(w).Flush()
+					if c.hangs {
+						<-r.Context().Done()
+					}
+					panic(http.ErrAbortHandler)
+				})
+				stream := queue.nextStream().sendWelcome(1)
+				grant := newGrant(t, 1, postRequest("/"))
+				grant.KeepResult = c.keepResult
+				grant.DeadlineMs = 300
+				stream.sendGrant(grant)
+				if got := stream.awaitResult().GetOutcome(); got != c.want {
+					t.Errorf("outcome = %v, want %v", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+// PHP and WSGI servers end a handler whose caller has disconnected.
+func TestLongStreamedResponseIsReadToItsEnd(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		queue := newFakeQueue(t)
+		requestErrs := make(chan error, 1)
+		startEdge(t, queue).startReplica(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = w.Write(make([]byte, 2*wire.MaxResponseBody))
+			select {
+			case <-r.Context().Done():
+			case <-time.After(100 * time.Millisecond):
+			}
+			requestErrs <- r.Context().Err()
+		})
+		stream := queue.nextStream().sendWelcome(1)
+		grant := newGrant(t, 1, postRequest("/"))
+		stream.sendGrant(grant)
+		checkResult(t, stream.awaitResult(), grant, outcomeResponded, 200, "")
+		if err := mustReceive(t, "the end of the handler", requestErrs); err != nil {
+			t.Errorf("error of the handler's context = %v, want none", err)
+		}
+	})
+}
