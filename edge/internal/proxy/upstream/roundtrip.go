@@ -130,6 +130,9 @@ func runExchange(
 	}
 	handleResponse(resp)
 	reusable = trackedBody.sawEOF && bodyUpload.succeeded() && resp.StatusCode != http.StatusSwitchingProtocols
+	if trackedBody.sawEOF && resp.StatusCode >= 200 && resp.StatusCode < 300 {
+		return true, bodyUpload.wait(ctx) // a function may acknowledge a request first, and read it afterwards
+	}
 	return true, nil
 }
 
@@ -138,7 +141,8 @@ func runExchange(
 type upload struct {
 	body          io.ReadCloser
 	done          chan struct{}
-	sentWholeBody bool // valid once done is closed
+	sentWholeBody bool  // valid once done is closed
+	readErr       error // likewise
 }
 
 func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
@@ -155,6 +159,7 @@ func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
 		if readErr != nil {
 			_ = exchange.Close() // let the function see that the request was truncated
 		}
+		u.readErr = readErr
 		u.sentWholeBody = readErr == nil && writeErr == nil
 	}()
 	return u
@@ -171,6 +176,19 @@ func (u *upload) succeeded() bool {
 	default:
 		return false
 	}
+}
+
+// wait waits for the upload to end, and returns an error if this side has cut it short. A function that closes the
+// connection, or reads nothing until the deadline, does not want the body.
+func (u *upload) wait(ctx context.Context) error {
+	if u == nil {
+		return nil
+	}
+	<-u.done // the end of ctx closes the exchange, and interrupts the reading of the body
+	if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	return u.readErr
 }
 
 // stop ends the upload and waits for it. The exchange must already be closed.
