@@ -41,6 +41,7 @@ type monitor struct {
 
 	host             string // the host at which the edges (the proxies) reach the process
 	port             int    // 0 until the process listens
+	lastPort         int    // like port, but kept after the process has closed it
 	portReason       string // explains to the user why the port differs from $PORT
 	isForwarded      bool   // the socket at that address is a forwarder's; see findForwarderSocket
 	addressPublished bool
@@ -207,7 +208,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	m.portSelector.protocolByPort = m.health.protocolByPort
 	choice := m.portSelector.selectSocket(now, ownSockets)
 	if choice.socket.Port == 0 {
-		if socket, ok := m.listeners.findForwarderSocket(m.portSelector.expectedPort(), otherSockets, now); ok {
+		if socket, ok := m.findForwarder(otherSockets, now); ok {
 			// A forwarder's socket counts as confirmed without a probe.
 			choice = portChoice{socket, true}
 		}
@@ -226,6 +227,25 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 		return choice.socket.DialHost(), choice.socket.Port, nil
 	}
 	return m.adoptSocket(choice.socket)
+}
+
+// findForwarder returns the socket that listens on the expected port on behalf of the process. A process that has
+// served a fixed port itself has none: whoever opens that port after it is another application.
+func (m *monitor) findForwarder(others []ports.Socket, now time.Time) (ports.Socket, bool) {
+	hasServedItself := m.health.wasEverReady && m.lastPort != 0 && !m.isForwarded
+	if hasServedItself && m.portSelector.annotationPort != 0 {
+		return ports.Socket{}, false
+	}
+	return m.listeners.findForwarderSocket(m.portSelector.expectedPort(), others, now)
+}
+
+// isPortTaken reports whether another program listens on port instead of the process.
+func (m *monitor) isPortTaken(port int) bool {
+	own, others, _ := m.listeners.scan(0, port, true) // after an error, no port is known to be taken
+	_, isOwn := ports.FindListenerOnPort(port, own)
+	_, isForeign := ports.FindListenerOnPort(port, others)
+	forwarder, _ := m.findForwarder(others, time.Now())
+	return isForeign && !isOwn && forwarder.Port != port
 }
 
 // adoptSocket adopts a socket as the replica's address. It records a conflict instead if an unrelated process
@@ -249,6 +269,7 @@ func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err e
 	m.undoNonHTTPDetection()
 	m.host = host
 	m.port = port
+	m.lastPort = port
 	if m.listeners != nil && m.listeners.process != nil {
 		m.listeners.process.SetDetectedPort(port)
 	}
@@ -271,10 +292,14 @@ func (m *monitor) publishAddress() {
 	}
 }
 
-// withdrawAddress unpublishes the address if a port that an annotation names is no longer the function's own, so
-// that neither connections nor idle checks reach another program.
+// withdrawAddress unpublishes the address if its port, or one that an annotation names, is no longer the function's
+// own, so that neither connections nor idle checks reach another program.
 func (m *monitor) withdrawAddress() {
-	if m.targetPortErr != nil && m.addressPublished {
+	if !m.addressPublished {
+		return
+	}
+	_, mayBeTaken := ports.FindListenerOnPort(m.lastPort, m.foreignSockets) // or reopened, and not checked yet
+	if m.targetPortErr != nil || (mayBeTaken && m.isPortTaken(m.lastPort)) {
 		m.addressPublished = false
 		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) { status.Host, status.Port = "", 0 })
 	}

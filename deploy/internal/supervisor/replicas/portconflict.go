@@ -184,8 +184,23 @@ func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict por
 		case <-ticker.C:
 		}
 		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil && !conflict.isEdgePort {
-			if _, busy := ports.FindListenerOnPort(conflict.port, sockets); !busy {
+			if _, busy := ports.FindListenerOnPort(conflict.port, sockets); !busy && !f.isReplicaPort(conflict.port) {
 				return false
+			}
+		}
+	}
+	return false
+}
+
+// isReplicaPort reports whether port is published as that of a running replica. A development server closes its port
+// while it reloads, and a function that took the port then would get that server's calls.
+func (f *Fleet) isReplicaPort(port int) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, w := range f.workloads {
+		for _, r := range w.replicas {
+			if r.status.PID != 0 && r.status.Port == port {
+				return true
 			}
 		}
 	}

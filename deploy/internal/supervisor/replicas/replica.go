@@ -137,7 +137,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	switch m.run() {
 	case stopRequested:
 		f.waitForConnectionsToClose(m.port, r.drainTimeout)
-		f.stopProcess(w.fn, r, p, m.baseURL())
+		f.stopProcess(w.fn, r, p, m.shutdownURL())
 		return processOutcome{wasReady: m.health.wasEverReady, stopWasRequested: true}
 	case readyTimedOut:
 		p.Stop(f.opts.ForceStopCh)
@@ -217,24 +217,30 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 	return &monitor{fleet: f, workload: w, replica: r, health: h}
 }
 
-// baseURL returns the URL of the process, or of its expected port if it does not listen yet.
-func (m *monitor) baseURL() string {
-	if m.port == 0 {
-		return "http://" + net.JoinHostPort(loopback.String(), strconv.Itoa(m.portSelector.expectedPort()))
+// shutdownURL returns the URL of the shutdown hook, at the expected port if the process is not known to listen. It
+// returns "" if there is no hook, or if the request would reach another program.
+func (m *monitor) shutdownURL() string {
+	host, port := m.host, m.port
+	if port == 0 {
+		host, port = loopback.String(), m.portSelector.expectedPort()
 	}
-	return "http://" + net.JoinHostPort(m.host, strconv.Itoa(m.port))
+	path := m.workload.fn.Shutdown.Path
+	if path == "" || m.isPortTaken(port) {
+		return ""
+	}
+	return "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + path
 }
 
-// stopProcess calls the function's shutdown hook, if it has one, and then stops the process.
-func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, baseURL string) {
-	if fn.Shutdown.Path != "" {
+// stopProcess calls the shutdown hook at hookURL, unless that is empty, and then stops the process.
+func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, hookURL string) {
+	if hookURL != "" {
 		// No parent context applies: the hook ends at its own timeout, or when ForceStopCh is closed.
 		ctx, cancel := context.WithCancel(context.Background())
 		var hook sync.WaitGroup
 		hookDone := make(chan struct{})
 		hook.Go(func() {
 			defer close(hookDone)
-			if err := postHook(ctx, baseURL+fn.Shutdown.Path, fn.Shutdown.Timeout); err != nil {
+			if err := postHook(ctx, hookURL, fn.Shutdown.Timeout); err != nil {
 				f.opts.Log.Warn("shutdown hook failed", "replica", r.name, "err", err)
 			}
 		})
