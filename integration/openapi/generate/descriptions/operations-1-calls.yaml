@@ -102,7 +102,7 @@ sections:
     summary: Complete a call later
     text: >-
       For long work, a function responds to an attempt with 202 and reports the outcome here. If no report arrives
-      within `HttpTimeout`, SlimFaas retries the call. Repeating a report is harmless.
+      within `HttpTimeout`, SlimFaas retries the call. Repeating a report of success is harmless.
     responses:
       200: {text: "The report was recorded, or ignored because the call is unknown or has finished.", headers: [Warning]}
     problems: [bad-request, unavailable]
