@@ -28,6 +28,9 @@ func TestServiceSettings(t *testing.T) {
 	if settings["Environment"] != "HOME="+stateDir {
 		t.Errorf("Environment is %q, but only %s can be a writable home", settings["Environment"], stateDir)
 	}
+	if got, want := settings["ExecPaths"], "-"+stateDir; got != want {
+		t.Errorf("ExecPaths = %q, want %q, because systemd 257 mounts the home directory noexec", got, want)
+	}
 	manifest, err := os.ReadFile("package/slimfaas.local.yaml")
 	if err != nil {
 		t.Fatal(err)
