@@ -350,7 +350,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
 	remainingProcesses := processes
 	if slices.ContainsFunc(projectParts.Functions, hasTCPPort) {
-		s.stopTCPClients(projectParts.Functions, processes)
+		s.stopTCPClients(projectParts.Functions, processes, wire.RemovalDrainTimeout)
 		remainingProcesses = nil
 	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {

@@ -34,15 +34,24 @@ func containerPorts(publicPort int) []ports.Request {
 	}
 }
 
-// edgeGracePeriod returns the time between SIGTERM and SIGKILL of an edge. In the all-in-one container, which
-// is when dockerDriverDir is set, it covers both phases of the drain.
+// edgeGracePeriod returns the time between SIGTERM and SIGKILL of an edge. If EDGE_DRAIN is set, it covers both
+// phases of the drain.
 func (p launchPlan) edgeGracePeriod() time.Duration {
 	if p.dockerDriverDir == "" {
-		return defaultEdgeGracePeriod
+		drainTime := max(defaultEdgeGracePeriod, 2*p.durationSetting("EDGE_DRAIN")+time.Second)
+		return p.durationSetting("EDGE_DRAIN_DELAY") + drainTime
 	}
 	drainTimeout, ok := typed.Duration(p.environ["EDGE_DRAIN"], time.Second)
 	if !ok { // unset, or invalid and reported by the edge
 		return containerDrainTimeout + time.Second
 	}
 	return 2*drainTimeout + time.Second
+}
+
+// durationSetting returns a component's setting. It is 0 if that is unset, or invalid and reported by the component.
+func (p launchPlan) durationSetting(name string) time.Duration {
+	if value, ok := typed.Duration(p.environ[name], time.Second); ok {
+		return value
+	}
+	return 0
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // tlsEnvVar, true or false, overrides the manifest's cluster.tls.
@@ -426,7 +427,7 @@ func (s *stack) stopEdgesAndScalers() {
 		shutdownAll(s.scalers)
 		return
 	}
-	s.stopTCPClients(functions, s.takeProcesses())
+	s.stopTCPClients(functions, s.takeProcesses(), max(wire.RemovalDrainTimeout, s.plan.durationSetting("EDGE_DRAIN")))
 	shutdownAll(s.scalers) // before the job runs, which a scaler would record as failed
 	s.jobRunner.Stop()
 	shutdownAll(s.edges)
