@@ -321,13 +321,12 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 	request := strings.Replace(rawGET("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
 	client := e.dial(t, externalCaller)
 	e.moveToEventLoop(client, request)
-	oldVersion := keys.Version()
 	if err := os.WriteFile(file, []byte("other "+otherKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 20*time.Second, "the keys are read again", func() bool {
 		client.roundTrip(request) // the connection to the function stays in use
-		return keys.Version() != oldVersion
+		return keys.HolderOf(partnerKey) == ""
 	})
 	if got := client.roundTrip(request); got.status != http.StatusUnauthorized {
 		t.Errorf("with a revoked key: %+v", got)
