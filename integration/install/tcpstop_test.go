@@ -8,15 +8,22 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// savingClient writes to Redis when it is asked to stop. Its arguments are its name and the port of Redis.
-const savingClient = `trap 'echo "$1 got $(redis-cli -p $2 set $1 saved 2>&1)" >>events.log; exit' TERM
+// savingClient writes to Redis when it is asked to stop. Its arguments are its name and the port of Redis. The process
+// first calls the stopped function, and is killed if that call is held.
+const savingClient = `stop() {
+  trap '' TERM
+  [ $1 != process ] || curl -s --noproxy '*' "$SLIMFAAS_URL/function/shop/"
+  echo "$1 got $(redis-cli -p $2 set $1 saved 2>&1)" >>events.log
+  exit
+}
+trap 'stop "$@"' TERM
 echo "$1 started" >>events.log
 while :; do sleep 0.1; done
 `
 
 func TestTCPPortOutlastsItsClients(t *testing.T) {
 	harness.LimitedParallel(t)
-	requirePrograms(t, "redis-server", "redis-cli")
+	requirePrograms(t, "redis-server", "redis-cli", "curl")
 	for name, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 		t.Run(name, func(t *testing.T) {
 			m := Machine{Command: localCommands(t)}
@@ -45,6 +52,9 @@ jobs:
 				if got, want := readEventLog(up.dir), client+" got OK"; !strings.Contains(got, want) {
 					t.Errorf("events = %q, want them to contain %q", got, want)
 				}
+			}
+			if got := readEventLog(up.dir); strings.Index(got, "job got") > strings.Index(got, "function got") {
+				t.Errorf("events = %q, want the job to stop before the function that it may need", got)
 			}
 		})
 	}

@@ -350,7 +350,10 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
 	remainingProcesses := processes
 	if slices.ContainsFunc(projectParts.Functions, hasTCPPort) {
-		s.stopTCPClients(projectParts.Functions, processes, wire.RemovalDrainTimeout)
+		clients := possibleTCPClients(projectParts.Functions)
+		s.fleet.Halt(clients)
+		s.fleet.RefuseCalls(clients) // not earlier, because their last requests may queue async calls
+		shutdownAll(processes)
 		remainingProcesses = nil
 	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {

@@ -421,16 +421,15 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 // stopEdgesAndScalers stops the edges first, so that no new call arrives. If they serve a TCP port, they instead
 // outlast its possible clients, which have no other way to their database.
 func (s *stack) stopEdgesAndScalers() {
-	functions := s.fleet.Functions()
-	if !slices.ContainsFunc(functions, hasTCPPort) {
-		shutdownAll(s.edges)
-		shutdownAll(s.scalers)
-		return
+	if functions := s.fleet.Functions(); slices.ContainsFunc(functions, hasTCPPort) {
+		s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
+		clients := possibleTCPClients(functions)
+		s.fleet.RefuseCalls(clients)
+		s.fleet.HaltWithin(clients, max(wire.RemovalDrainTimeout, s.plan.durationSetting("EDGE_DRAIN")))
+		shutdownAll(s.takeProcesses()) // afterwards, because the last requests may need them
 	}
-	s.stopTCPClients(functions, s.takeProcesses(), max(wire.RemovalDrainTimeout, s.plan.durationSetting("EDGE_DRAIN")))
-	shutdownAll(s.scalers) // before the job runs, which a scaler would record as failed
-	s.jobRunner.Stop()
 	shutdownAll(s.edges)
+	shutdownAll(s.scalers)
 }
 
 // takeProcesses returns the long-running processes, which the caller must stop. No project can add one afterwards.

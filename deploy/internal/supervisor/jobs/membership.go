@@ -104,13 +104,13 @@ func (r *Runner) isStoppingForRemoval(rn *run) bool {
 	return rn.jobPresence == jobBeingRemoved && r.runs[rn.name] == rn && !r.runStates.Run(rn.name).Ended()
 }
 
-// suspendIfJobRemoved returns a run to the pending state if it was stopped because its job was removed, and
-// reports whether it did.
-func (r *Runner) suspendIfJobRemoved(rn *run) bool {
+// suspendIfInterrupted returns a run to the pending state if it was stopped because its job was removed or
+// the stack is stopping, and reports whether it did.
+func (r *Runner) suspendIfInterrupted(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// deleteAfterExit means that the scaler has dropped the run, so it must not start again.
-	if rn.jobPresence != jobBeingRemoved || rn.deleteAfterExit || r.stopping {
+	if rn.deleteAfterExit || (rn.jobPresence != jobBeingRemoved && !r.stopping) {
 		return false
 	}
 	// startIfJobPresent marks the run as pending, and starts it only if its job has been added again

@@ -83,3 +83,14 @@ func TestRunRequestedBeforeItsJobIsAddedWaits(t *testing.T) {
 		return err == nil && run.State == wire.LocalRunSucceeded
 	})
 }
+
+// A scaler may still be watching, and would store the result.
+func TestStopGivesAnInterruptedRunNoResult(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "stack-stops", "sleep 60", job.Request{})
+	waitForState(wire.LocalRunRunning)
+	r.Stop()
+	if got := r.runStates.Run("stack-stops").State; got != wire.LocalRunPending {
+		t.Errorf("state after Stop = %q, want %q", got, wire.LocalRunPending)
+	}
+}

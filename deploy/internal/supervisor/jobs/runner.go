@@ -133,7 +133,7 @@ func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 	rn.jobPresence = jobPresent
 	state.State = wire.LocalRunPending
 	state.Detail = ""
-	if jobExists {
+	if jobExists && !r.stopping {
 		rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
 		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 	} else {
@@ -196,9 +196,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		// The run has an outcome if it exceeded its deadline, succeeded or used up its retries.
 		hasOutcome := timedOut && !isClosed(rn.stopCh) ||
 			!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit)
-		// A run that was stopped because its job was removed becomes pending again, and waits for the job to
-		// return.
-		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfJobRemoved(rn) {
+		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfInterrupted(rn) {
 			return
 		}
 		if hasOutcome || isClosed(rn.stopCh) {

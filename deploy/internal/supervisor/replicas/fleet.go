@@ -75,6 +75,7 @@ type workload struct {
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
 	haltDeadline          time.Time // when the drain for its removal or replacement ends; zero unless it is halted
+	refusesCalls          bool      // see RefuseCalls
 
 	portNotice portNotice
 }
@@ -356,6 +357,9 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 		ConfigID:        w.configID,
 		AddedHost:       w.fn.AddedHost,
 		NameIsAmbiguous: slices.Contains(f.ambiguousNames, w.fn.Name),
+	}
+	if w.refusesCalls && len(w.activeReplicas()) == 0 {
+		out.Unreachable = "its project is stopping"
 	}
 	for _, r := range w.sortedReplicas() {
 		if r.includeInStatus {

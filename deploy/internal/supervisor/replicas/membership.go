@@ -65,6 +65,19 @@ func (f *Fleet) Halt(names []string) { f.halt(names, wire.RemovalDrainTimeout) }
 // HaltWithin is like Halt, but gives open requests drainTimeout to finish.
 func (f *Fleet) HaltWithin(names []string, drainTimeout time.Duration) { f.halt(names, drainTimeout) }
 
+// RefuseCalls makes the edges refuse calls to functions that will not start again, once no replica serves them. A
+// stopping program whose call was held instead would be killed before it has saved its state.
+func (f *Fleet) RefuseCalls(names []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		if w := f.workloads[name]; w != nil {
+			w.refusesCalls = true
+			f.publish(w)
+		}
+	}
+}
+
 // Resume lets those of the functions that are still halted start again with their old definitions.
 func (f *Fleet) Resume(names []string) {
 	var halted []manifest.Function
