@@ -2,6 +2,7 @@ package dockeragent
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -21,30 +22,53 @@ func (w *workload) closeIfAccessRulesConflict(primary *containerInfo, state *wir
 	if service == "" {
 		return
 	}
-	state.Annotations[function.AnnotationDefaultVisibility] = "Private"
-	delete(state.Annotations, function.AnnotationPathsStartWithVisibility)
+	if !primary.spec.TCPOnly {
+		// Unlike a private default, this also stops external events and messages, and changes no stream's visibility.
+		state.Annotations[function.AnnotationPathsStartWithVisibility] = "Private:/"
+	}
 	if slices.ContainsFunc(primary.spec.Listen, func(port function.ListenPort) bool { return port.TCP }) {
 		state.Annotations[function.AnnotationTCPAllowFrom] = "internal"
 	}
 	state.Warnings = append(slices.Clone(state.Warnings), "it is private, because the service "+service+
 		" has the same function name as "+primary.compose.Service+" but other access rules; "+
-		"give each its own label app, or the same rules")
+		"give each its own label app or the same rules, or remove the unused one's container")
 }
 
 // enforcesRulesOf reports whether info's labels repeat each restriction that other's labels put on external callers.
 func (info *containerInfo) enforcesRulesOf(other *containerInfo) bool {
 	ours, theirs := &info.spec, &other.spec
-	hasPrivatePaths := theirs.DefaultVisibility == function.Private || slices.ContainsFunc(theirs.PathsStartWithVisibility,
-		func(rule function.PathRule) bool { return rule.Visibility == function.Private })
-	hasSamePaths := ours.DefaultVisibility == theirs.DefaultVisibility &&
-		slices.Equal(ours.PathsStartWithVisibility, theirs.PathsStartWithVisibility)
-	if hasPrivatePaths && !hasSamePaths {
-		return false
-	}
-	hasSameKeys := ours.RequireKey && slices.Equal(ours.KeyHolders, theirs.KeyHolders)
-	if theirs.RequireKey && !hasSameKeys {
+	if !coversPrivatePaths(ours, theirs) || !coversKeyRule(ours, theirs) {
 		return false
 	}
 	allowFrom := other.labels[function.AnnotationTCPAllowFrom]
 	return allowFrom == "" || allowFrom == info.labels[function.AnnotationTCPAllowFrom]
+}
+
+// coversPrivatePaths reports whether each path that is private in theirs is private in ours. Rules match prefixes, so
+// visibility changes only at their paths.
+func coversPrivatePaths(ours, theirs *function.Specification) bool {
+	if theirs.DefaultVisibility == function.Private && ours.DefaultVisibility != function.Private {
+		return false
+	}
+	for _, rule := range slices.Concat(ours.PathsStartWithVisibility, theirs.PathsStartWithVisibility) {
+		// A private rule for admin/ also covers admin, but not what else begins with it.
+		for _, path := range []string{rule.Path, strings.TrimSuffix(rule.Path, "/"), rule.Path + "~"} {
+			if theirs.PathVisibility(path) == function.Private && ours.PathVisibility(path) != function.Private {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// coversKeyRule reports whether theirs accepts the API key, or its absence, of each caller whom ours accepts.
+func coversKeyRule(ours, theirs *function.Specification) bool {
+	if !theirs.RequireKey {
+		return true
+	}
+	if len(theirs.KeyHolders) == 0 { // any key
+		return ours.RequireKey
+	}
+	isNew := func(holder string) bool { return !slices.Contains(theirs.KeyHolders, holder) }
+	return len(ours.KeyHolders) > 0 && !slices.ContainsFunc(ours.KeyHolders, isNew)
 }

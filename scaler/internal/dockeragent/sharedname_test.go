@@ -29,18 +29,30 @@ func TestServicesWithOneNameAndOtherAccessRulesArePrivate(t *testing.T) {
 		"a private path":   {labels{paths: "Private:/a"}, labels{paths: "Private:/b"}, function.Private},
 		"another key":      {labels{key: "ci"}, labels{key: "true"}, function.Private},
 		"allowed networks": {labels{function.AnnotationTCPAllowFrom: "10.0.0.0/8"}, nil, function.Private},
+		"a further path":   {labels{paths: "Private:/a"}, labels{paths: "Private:/b,Private:/a"}, function.Public},
+		"an exception":     {labels{paths: "Private:/a"}, labels{paths: "Public:/a/b,Private:/a"}, function.Private},
+		"fewer keys":       {labels{key: "ci,old"}, labels{key: "ci"}, function.Public},
+		"a named key":      {labels{key: "true"}, labels{key: "ci"}, function.Public},
+		"more keys":        {labels{key: "ci"}, labels{key: "ci,new"}, function.Private},
 	} {
 		older, newer := containerOnNetwork("shop", "admin", "proxy"), containerOnNetwork("shop", "web", "proxy")
 		older.Created, newer.Created = "2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"
 		older.Config.Labels[label.App], newer.Config.Labels[label.App] = "app", "app"
 		maps.Copy(older.Config.Labels, c.older)
 		maps.Copy(newer.Config.Labels, c.newer)
+		newer.Config.Labels[function.AnnotationSubscribeStream] = "orders"
 		d := newInertDriver(t)
 		observe(d, older, newer)
 		wantVisibility := func(when string, want function.Visibility) {
 			spec, _ := function.Parse("app", d.publishedState.Workload("app").Annotations)
-			if spec.DefaultVisibility != want {
-				t.Errorf("%s: visibility %s = %v, want %v", name, when, spec.DefaultVisibility, want)
+			if got := spec.PathVisibility("/"); got != want {
+				t.Errorf("%s: visibility %s = %v, want %v", name, when, got, want)
+			}
+			if got := spec.IsExplicitlyPrivate("/hook"); got != (want == function.Private) {
+				t.Errorf("%s: closed to external publishers %s = %t, want %t", name, when, got, !got)
+			}
+			if got := spec.SubscribeStreams[0].Visibility; got != function.Public {
+				t.Errorf("%s: visibility of its stream %s = %v, want Public", name, when, got)
 			}
 		}
 		wantVisibility("with both", c.want)
