@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -93,7 +94,8 @@ func (d *Driver) publishWorkload(w *workload) {
 	}
 	d.recordSleep(w, &state)
 	state.Busy = d.busyReason(w, time.Now())
-	state.NeededByDeployment = w.deploymentNeed.Reason
+	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
+	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.sidecarReason(w))
 	state.HeldByDeployment = w.holdWarning
 	state.AmbiguousNames = d.ambiguousNamesOf(w)
 	d.describeReachability(w, &state)

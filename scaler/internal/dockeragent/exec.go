@@ -89,8 +89,8 @@ func (d *Driver) syncExecs(ctx context.Context) {
 	}
 }
 
-// busyReason describes the commands or sidecars that keep w awake, or returns "". It quotes no command, because that
-// may contain passwords. The caller holds d.mu.
+// busyReason describes the commands that keep w awake, or returns "". It does not quote them, because they may contain
+// passwords. The caller holds d.mu.
 func (d *Driver) busyReason(w *workload, now time.Time) string {
 	for _, session := range d.execs {
 		info := w.containers[session.containerID]
@@ -110,7 +110,7 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 				typed.FormatDuration(compose.MaxTaskDuration)
 		}
 	}
-	return d.sidecarReason(w)
+	return ""
 }
 
 // oneOffDependsOn reports whether a container of `docker compose run` names w in depends_on or SlimFaas/DependsOn.

@@ -17,7 +17,7 @@ func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
 	type project struct{ app, sidecar *container.InspectResponse }
 	for name, c := range map[string]struct {
 		edit     func(project)
-		wantBusy bool
+		wantNeed bool
 	}{
 		"network_mode":     {func(project) {}, true},
 		"pid":              {func(p project) { p.sidecar.HostConfig = &container.HostConfig{PidMode: mode} }, true},
@@ -38,12 +38,15 @@ func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
 		d := newInertDriver(t)
 		observe(d, p.app)
 		d.applyInspection(p.sidecar.ID, newContainerInfo(p.sidecar, nil, nil), false, nil)
-		if got := d.publishedState.Workload("app").Busy; (got != "") != c.wantBusy {
-			t.Errorf("%s: Busy = %q, want a reason: %t", name, got, c.wantBusy)
+		if got := d.publishedState.Workload("app").NeededByDeployment; (got != "") != c.wantNeed {
+			t.Errorf("%s: need = %q, want a reason: %t", name, got, c.wantNeed)
+		}
+		if got := d.publishedState.Workload("app").Busy; got != "" {
+			t.Errorf("%s: Busy = %q, want no work for an exclusive group to wait for", name, got)
 		}
 		d.applyInspection(p.sidecar.ID, nil, false, nil)
-		if got := d.publishedState.Workload("app").Busy; got != "" {
-			t.Errorf("%s: Busy after the sidecar's removal = %q, want it empty", name, got)
+		if got := d.publishedState.Workload("app").NeededByDeployment; got != "" {
+			t.Errorf("%s: need after the sidecar's removal = %q, want it empty", name, got)
 		}
 	}
 }
