@@ -32,7 +32,7 @@ func TestBodyIsSentAfterEarlySuccess(t *testing.T) {
 				queue := newFakeQueue(t)
 				queue.readPayload = func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
 					select { // virtual time passes only after the edge has handled the response
-					case <-time.After(100 * time.Millisecond):
+					case <-time.After(2500 * time.Millisecond): // a slow queue must not look like a function that has stopped reading
 					case <-t.Context().Done():
 					}
 					if c.isUnreadable {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -143,6 +144,8 @@ type upload struct {
 	done          chan struct{}
 	sentWholeBody bool  // valid once done is closed
 	readErr       error // likewise
+	bytesRead     atomic.Int64
+	isReading     atomic.Bool // the upload is waiting for the body's source, not for the function
 }
 
 func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
@@ -155,7 +158,7 @@ func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
 	go func() {
 		defer close(u.done)
 		defer u.body.Close()
-		readErr, writeErr := exchange.SendBody(u.body, body.Size)
+		readErr, writeErr := exchange.SendBody(u, body.Size)
 		if readErr != nil {
 			_ = exchange.Close() // let the function see that the request was truncated
 		}
@@ -163,6 +166,15 @@ func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
 		u.sentWholeBody = readErr == nil && writeErr == nil
 	}()
 	return u
+}
+
+// Read reads the body and records the progress.
+func (u *upload) Read(p []byte) (int, error) {
+	u.isReading.Store(true)
+	defer u.isReading.Store(false)
+	n, err := u.body.Read(p)
+	u.bytesRead.Add(int64(n))
+	return n, err
 }
 
 // succeeded reports whether the whole body has been sent.
@@ -179,16 +191,25 @@ func (u *upload) succeeded() bool {
 }
 
 // wait waits for the upload to end, and returns an error if this side has cut it short. A function that closes the
-// connection, or reads nothing until the deadline, does not want the body.
+// connection, or stops reading, does not want the body.
 func (u *upload) wait(ctx context.Context) error {
 	if u == nil {
 		return nil
 	}
-	<-u.done // the end of ctx closes the exchange, and interrupts the reading of the body
-	if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
-		return ctx.Err()
+	for {
+		before := u.bytesRead.Load()
+		select {
+		case <-u.done: // the end of ctx closes the exchange, and interrupts the reading of the body
+			if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
+				return ctx.Err()
+			}
+			return u.readErr
+		case <-time.After(uploadStallTimeout):
+		}
+		if !u.isReading.Load() && u.bytesRead.Load() == before {
+			return nil
+		}
 	}
-	return u.readErr
 }
 
 // stop ends the upload and waits for it. The exchange must already be closed.
