@@ -2,6 +2,7 @@ package async
 
 import (
 	"io"
+	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -46,6 +47,31 @@ func TestBrokenStreamedResponseIsNoSuccess(t *testing.T) {
 					t.Errorf("outcome = %v, want %v", got, c.want)
 				}
 			})
+		})
+	}
+}
+
+// gunicorn closes the connection after a response. If the handler has ignored the request body, the kernel resets the
+// connection, and discards what it has not sent yet.
+func TestResetAfterIgnoredBodyIsNoCrash(t *testing.T) {
+	for connection, want := range map[string]wire.TryOutcome{"close": outcomeResponded, "keep-alive": outcomeNoResponse} {
+		t.Run(connection, func(t *testing.T) {
+			queue := newFakeQueue(t)
+			startEdge(t, queue).startReplica(func(w http.ResponseWriter, _ *http.Request) {
+				conn, _, err := http.NewResponseController(w).Hijack()
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer conn.Close()
+				_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nConnection: "+connection+"\r\n\r\n")
+				_ = conn.(*net.TCPConn).SetLinger(0)
+			})
+			stream := queue.nextStream().sendWelcome(1)
+			stream.sendGrant(newGrant(t, 1, postRequest("/")))
+			if got := stream.awaitResult().GetOutcome(); got != want {
+				t.Errorf("outcome = %v, want %v", got, want)
+			}
 		})
 	}
 }

@@ -158,7 +158,9 @@ func (s *sendState) discardBody(resp *http.Response) {
 		return
 	}
 	_, err := io.Copy(io.Discard, resp.Body)
-	if slices.Contains(resp.TransferEncoding, "chunked") { // otherwise even a complete response may end with a reset
+	// A server that closes a connection with an unread request body resets it, which discards the end of its response.
+	hasIgnoredBody := s.body.Size > 0 && resp.Close && errors.Is(err, syscall.ECONNRESET)
+	if slices.Contains(resp.TransferEncoding, "chunked") && !hasIgnoredBody { // only chunks mark the end
 		s.streamErr = err
 	}
 }
