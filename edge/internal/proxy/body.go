@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -208,6 +209,15 @@ func (x *exchange) tryDrainBody(status int) bool {
 	}
 	x.bodyComplete.Store(true)
 	return x.controller.SetReadDeadline(time.Time{}) == nil
+}
+
+// awaitContinue gives an acknowledged upload time for its first read, which sends 100 Continue. After the response
+// header, the server no longer sends that, and the caller and the edge would wait for each other.
+func (x *exchange) awaitContinue(resp *http.Response) {
+	hasNotBegun := x.isUploading() && x.bodyBytesRead.Load() == 0
+	if hasNotBegun && x.inbound.Header["Expect"] != nil && upstream.UploadOutlivesResponse(x.inbound, resp) {
+		x.waitForBodyReader(bodyDrainTimeout)
+	}
 }
 
 // isUploading reports whether an attempt is still sending the request body.

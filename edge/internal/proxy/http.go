@@ -66,6 +66,7 @@ func (f *Forwarder) attemptRequest(
 	}
 	if err == nil {
 		x.awaitUploadAfterChallenge(resp)
+		x.awaitContinue(resp)
 		err = x.processResponseHeader(resp)
 	}
 	if err != nil {
@@ -93,7 +94,7 @@ func (f *Forwarder) attemptRequest(
 		// The caller may leave as soon as it has sent the last byte. This also keeps conn from being reused, as the
 		// replica might take a body that it has not read for the next request.
 		stopWatch()
-		_ = flush(w) // if the caller has gone, the upload fails too
+		// The end of the response stays in the buffer of w meanwhile, because many callers stop sending when they see it.
 		upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
 	}
 	reusable = finishUpload() && isIntact
