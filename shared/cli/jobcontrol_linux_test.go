@@ -38,6 +38,9 @@ func TestLockSharesTheTerminal(t *testing.T) {
 		"prompt in a background job": {prompt, lock + " & wait $!; fg"},
 		"pager":                      {"exec yes", lock + " | sh -c 'read first; " + prompt + "'"},
 		"prompt after the command":   {"true", "set +m; " + lock + "; " + prompt},
+		// The first read returns once `lock` handles signals. Later, sleep gives it time to suspend the command.
+		"ignored Ctrl-Z":  {`read line </dev/tty; kill -TSTP $PPID; sleep 0.2; echo "got $line"`, "true | (trap '' TSTP; " + lock + "; exit)"},
+		"ignored SIGTTOU": {"stty sane </dev/tty; echo got typed", "(trap '' TTOU; " + lock + "; exit) & wait"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

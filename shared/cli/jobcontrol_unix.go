@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -22,6 +24,7 @@ type jobControl struct {
 	terminal       *os.File
 	commandGroup   int
 	isLent         bool // the command's group was the last to be given the terminal
+	maySuspend     bool // Ctrl-Z suspends the whole job, and a shell can resume it
 	signals        chan os.Signal
 	commandStopped chan struct{} // the command has tried to use the terminal from the background
 	closed         chan struct{}
@@ -45,11 +48,31 @@ func prepareJobControl(command *exec.Cmd) *jobControl {
 		j.isLent = true
 		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
 	}
+	// The group of a session's leader, as under `ssh -t`, has no shell that could resume it. A parent that ignores
+	// Ctrl-Z, as a shell does during $(...), would wait for this process forever.
+	session, _ := unix.Getsid(0)
+	j.maySuspend = session != syscall.Getpgrp() && !isIgnored(syscall.SIGTSTP)
 	// The command inherits the ignored signal. If Ctrl-Z suspended only the command, the user's shell would not
 	// notice, because the shell waits only for this process.
 	signal.Ignore(syscall.SIGTSTP)
-	signal.Notify(j.signals, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT)
+	signal.Notify(j.signals, syscall.SIGTTIN, syscall.SIGCONT)
+	if !isIgnored(syscall.SIGTTOU) { // a handler would keep the command from inheriting that
+		signal.Notify(j.signals, syscall.SIGTTOU)
+	}
 	return j
+}
+
+// isIgnored reports whether this process ignores a signal. It is always false outside Linux. signal.Ignored does not
+// know what a process has inherited for the signals of job control.
+func isIgnored(sig syscall.Signal) bool {
+	status, _ := os.ReadFile("/proc/self/status")
+	for line := range strings.Lines(string(status)) {
+		if digits, ok := strings.CutPrefix(line, "SigIgn:"); ok {
+			mask, err := strconv.ParseUint(strings.TrimSpace(digits), 16, 64)
+			return err == nil && mask&(1<<(sig-1)) != 0
+		}
+	}
+	return false
 }
 
 // foregroundGroup returns the foreground process group of a terminal, or -1 if there is none.
@@ -64,8 +87,7 @@ func foregroundGroup(terminal *os.File) int {
 // start begins to handle signals, once the command has started.
 func (j *jobControl) start(commandGroup int) {
 	j.commandGroup = commandGroup
-	// The group of a session's leader, as under `ssh -t`, has no shell that could resume it after Ctrl-Z.
-	if session, _ := unix.Getsid(0); session != syscall.Getpgrp() {
+	if j.maySuspend {
 		signal.Notify(j.signals, syscall.SIGTSTP)
 	}
 	j.running.Go(j.run)
