@@ -6,8 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -60,19 +58,6 @@ func prepareJobControl(command *exec.Cmd) *jobControl {
 		signal.Notify(j.signals, syscall.SIGTTOU)
 	}
 	return j
-}
-
-// isIgnored reports whether this process ignores a signal. It is always false outside Linux. signal.Ignored does not
-// know what a process has inherited for the signals of job control.
-func isIgnored(sig syscall.Signal) bool {
-	status, _ := os.ReadFile("/proc/self/status")
-	for line := range strings.Lines(string(status)) {
-		if digits, ok := strings.CutPrefix(line, "SigIgn:"); ok {
-			mask, err := strconv.ParseUint(strings.TrimSpace(digits), 16, 64)
-			return err == nil && mask&(1<<(sig-1)) != 0
-		}
-	}
-	return false
 }
 
 // foregroundGroup returns the foreground process group of a terminal, or -1 if there is none.
