@@ -76,7 +76,8 @@ type LocalWorkload struct {
 	NoScaleDown string `json:"noScaleDown,omitempty"`
 	// Busy describes work that keeps the function awake and that only the agent can see.
 	Busy string `json:"busy,omitempty"`
-	// NeededByDeployment says why a deployment needs the function to stay awake. Unlike Busy, it wakes no other function.
+	// NeededByDeployment says why a deployment or a sidecar needs the function to stay awake. Unlike Busy, it wakes no
+	// other function.
 	NeededByDeployment string `json:"neededByDeployment,omitempty"`
 	// HeldByDeployment says why an unfinished deployment keeps the function from starting, and what to run.
 	HeldByDeployment string `json:"heldByDeployment,omitempty"`
