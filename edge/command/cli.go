@@ -61,7 +61,7 @@ func newDefaultEdgeClient(environ []string) (*cli.Edge, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading EDGE_INTERNAL_ADDRESS=%q: %w", cfg.Listen.InternalAddress, err)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		host = "127.0.0.1"
 	}
 	return cli.NewEdge("http://"+net.JoinHostPort(host, port), apiKey, nil)

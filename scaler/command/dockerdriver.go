@@ -59,7 +59,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	if err != nil {
 		return err
 	}
-	if len(args) > 0 && args[0] == "sweep" && (len(args) == 1 || len(args) == 2 && normalizeFlags(args)[1] == "--all") {
+	if len(args) > 0 && args[0] == "sweep" && (len(args) == 1 || (len(args) == 2 && normalizeFlags(args)[1] == "--all")) {
 		sweepOptions := dockeragent.Options{StateDir: cfg.Docker.Dir}
 		if len(cfg.Shared.Namespaces) == 1 {
 			sweepOptions.Namespace = cfg.Shared.Namespaces[0]
@@ -70,7 +70,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	if len(args) > 1 && args[0] == "--" {
 		args, childArgs = nil, args[1:]
 	}
-	if len(args) > 1 || len(args) == 1 && args[0] != "health" {
+	if len(args) > 1 || (len(args) == 1 && args[0] != "health") {
 		return program.UsageErrorf("unknown arguments %q; see scaler docker-driver --help", args)
 	}
 	if cfg.Shared.SecretsDir == "" {

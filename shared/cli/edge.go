@@ -71,7 +71,7 @@ func addDefaultScheme(address string) string {
 // it is sent as SlimFaas-Api-Key. If onClose is not nil, Close calls it, for example to shut down a tunnel.
 func NewEdge(address, key string, onClose func()) (*Edge, error) {
 	address = addDefaultScheme(address)
-	if u, err := url.Parse(address); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if u, err := url.Parse(address); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("invalid address %q: set SLIMFAAS_URL to host:port or https://host", address)
 	}
 	return &Edge{

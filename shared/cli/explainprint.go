@@ -100,7 +100,7 @@ func (result *explanation) describeCause(listedState string) string {
 
 // failsToStart reports whether the function should be awake, but is not ready for a known reason.
 func (result *explanation) failsToStart(listedState string) bool {
-	isDown := listedState == "Crashing" || result.Replicas.Ready == 0 && result.Replicas.Requested > 0
+	isDown := listedState == "Crashing" || (result.Replicas.Ready == 0 && result.Replicas.Requested > 0)
 	return isDown && result.Pause == nil && len(result.NotReadyReasons) > 0
 }
 
@@ -169,7 +169,7 @@ func (result *explanation) problemRows(
 		rows.add("Last start", fmt.Sprintf("failed %s ago (%s): %s", formatDuration(age), start.Cause, start.Detail))
 	}
 	rows.add("Warning", result.Warnings...)
-	if len(result.NotReadyReasons) > 0 || len(result.Problems) == 0 && listed.needsExplanation() {
+	if len(result.NotReadyReasons) > 0 || (len(result.Problems) == 0 && listed.needsExplanation()) {
 		commands = append(commands, suggest.Line("logs", result.Function))
 	}
 	if listed.DeadLetters > 0 {

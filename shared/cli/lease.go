@@ -83,8 +83,8 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, progressOut io.
 		reachedEdge = reachedEdge || httpStatusOf(err) != 0
 		// Give up if the edge has never responded, unless the request merely timed out, or if the error is
 		// permanent. A 412 is not permanent: it means that the lock is taken.
-		if !reachedEdge && !errors.Is(err, context.DeadlineExceeded) ||
-			!isTransient(err) && httpStatusOf(err) != http.StatusPreconditionFailed {
+		if (!reachedEdge && !errors.Is(err, context.DeadlineExceeded)) ||
+			(!isTransient(err) && httpStatusOf(err) != http.StatusPreconditionFailed) {
 			return err
 		}
 		var holder, etag string
@@ -156,7 +156,7 @@ func (l *lease) renew(ctx context.Context) error {
 		if httpStatusOf(err) == http.StatusPreconditionFailed {
 			var holder string
 			holder, _, err = l.fetchAndUpdateETag(ctx)
-			if isNotFound(err) || err == nil && holder != l.holderID {
+			if isNotFound(err) || (err == nil && holder != l.holderID) {
 				l.renewedAt = time.Time{} // moves killAt into the past, so the command gets no grace period
 				return errLockLost
 			}

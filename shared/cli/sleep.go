@@ -100,7 +100,7 @@ func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.D
 
 // isCheckingIdle reports whether the scaler is waiting for the result of an idle check.
 func (s *sleepState) isCheckingIdle() bool {
-	return s.IdleCheck != nil && (s.IdleCheck.Pending || !s.staysAwake() && len(s.IdleCheck.Results) > 0)
+	return s.IdleCheck != nil && (s.IdleCheck.Pending || (!s.staysAwake() && len(s.IdleCheck.Results) > 0))
 }
 
 // confirmTimeout returns how long the command waits for a final outcome.

@@ -336,7 +336,7 @@ func (e *Edge) deleteStream(ctx context.Context, c *cobra.Command, name string, 
 func (cs commandSet) completeStreamNames(
 	c *cobra.Command, args []string, _ string,
 ) (names []string, _ cobra.ShellCompDirective) {
-	if c.ValidateArgs(append(slices.Clone(args), "")) != nil && len(args) > 0 || checkStreamName(args) != nil {
+	if (c.ValidateArgs(append(slices.Clone(args), "")) != nil && len(args) > 0) || checkStreamName(args) != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors

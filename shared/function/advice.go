@@ -60,5 +60,5 @@ func IsSlimFaasImage(image string) bool {
 	repository, name := path.Split(image)
 	name, _, _ = strings.Cut(name, ":")
 	return name == "slimfaas" ||
-		path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
+		(path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name))
 }

@@ -274,7 +274,7 @@ func ValidName(name string) bool {
 	for i := range len(name) {
 		c := name[i]
 		isInterior := i > 0 && i < len(name)-1
-		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '_' || isInterior && (c == '.' || c == '-')) {
+		if !((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_' || (isInterior && (c == '.' || c == '-'))) {
 			return false
 		}
 	}

@@ -203,7 +203,7 @@ func readSources(scale section) []Source {
 			s.reportInvalid("Name", source.Name, "a unique name of at most %d characters", maxSourceNameLength)
 			continue
 		}
-		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+		if u, err := url.Parse(source.URL); err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" ||
 			u.User != nil || u.Fragment != "" {
 			// The URL is not quoted, because it may contain a password.
 			s.reportInvalid("Url", "…", "an http or https URL without credentials or a fragment")
@@ -301,14 +301,14 @@ func (c RetryConfiguration) HasCustomRetries(status int) bool {
 	defaults := defaultRetries()
 	hasCustomDelays := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaults.TimeoutRetries)
 	hasCustomStatuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, defaults.HttpStatusRetries)
-	return hasCustomDelays && status == statusServiceUnavailable || hasCustomStatuses && c.RetriesStatus(status)
+	return (hasCustomDelays && status == statusServiceUnavailable) || (hasCustomStatuses && c.RetriesStatus(status))
 }
 
 // IsSuccess reports whether a response with this status means that the work was done. 304 means that there
 // was nothing to do, unless HttpStatusRetries lists it.
 func (c RetryConfiguration) IsSuccess(status int) bool {
 	const notModified = 304
-	return status >= 200 && status < 300 || status == notModified && !c.RetriesStatus(status) ||
+	return (status >= 200 && status < 300) || (status == notModified && !c.RetriesStatus(status)) ||
 		slices.Contains(c.HttpStatusSuccess, status)
 }
 

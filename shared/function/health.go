@@ -136,7 +136,7 @@ func (s section) texts(name string) map[string]string {
 func isValidHeaderName(name string) bool {
 	const punctuation = "!#$%&'*+-.^_`|~"
 	return name != "" && !slices.ContainsFunc([]byte(name), func(c byte) bool {
-		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' ||
+		return !((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
 			strings.IndexByte(punctuation, c) >= 0)
 	})
 }

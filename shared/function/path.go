@@ -85,7 +85,7 @@ func (s *Specification) matchNoWakeUserAgent(userAgent string) string {
 // asleep and healthy, as NoWakeStatuses configures it for userAgent. It returns 0, for the default response,
 // if none is configured or the method is neither GET nor HEAD.
 func (s *Specification) AsleepStatus(method, userAgent string) int {
-	if len(s.NoWakeStatuses) == 0 || method != "GET" && method != "HEAD" {
+	if len(s.NoWakeStatuses) == 0 || (method != "GET" && method != "HEAD") {
 		return 0
 	}
 	return s.NoWakeStatuses[s.matchNoWakeUserAgent(userAgent)]
@@ -169,7 +169,7 @@ func isUnambiguous(path string) bool {
 		switch {
 		case c >= 'a' && c <= 'z', c >= '0' && c <= '9', c == '-', c == '_', c == '~':
 		case c == '.' || c == '/':
-			if previous == '/' || c == '/' && previous == '.' {
+			if previous == '/' || (c == '/' && previous == '.') {
 				return false
 			}
 		case c == '@' || c == ':' || c == '!' || c == '$' || c == '&' || c == '\'' || c == '(' || c == ')' || c == '*' ||
@@ -267,7 +267,7 @@ func percentDecode(s string, keepSeparators bool) (string, bool) {
 }
 
 func isHex(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'a' && c <= 'f' || c >= 'A' && c <= 'F'
+	return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F')
 }
 
 func unhex(c byte) byte {

@@ -50,7 +50,7 @@ func (r parsedRule) mayBePrivate() bool {
 // `Private:,/admin`. If so, it marks the part without a keyword as invalid, and records the private path of
 // the joined rule in first.rejoinedPrivatePath.
 func detectSplitRule(first, second *parsedRule) {
-	if first.problem == "" && second.problem == "" || len(first.rawItem)+len(second.rawItem) > maxInvalidRuleLength {
+	if (first.problem == "" && second.problem == "") || len(first.rawItem)+len(second.rawItem) > maxInvalidRuleLength {
 		return
 	}
 	joined := parseRule(first.rawItem + second.rawItem)

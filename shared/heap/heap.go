@@ -154,8 +154,9 @@ func (g *gcTuner) release() {
 // setPercent changes the GC percentage. That stops the world for some microseconds, so it skips changes of
 // less than a tenth, except a return to the default.
 func (g *gcTuner) setPercent(percent int) {
-	if difference := percent - g.gcPercent; percent == defaultPercent && difference != 0 || difference > g.gcPercent/10 ||
-		-difference > g.gcPercent/10 {
+	difference := max(percent-g.gcPercent, g.gcPercent-percent)
+	returnsToDefault := percent == defaultPercent && difference != 0
+	if returnsToDefault || difference > g.gcPercent/10 {
 		debug.SetGCPercent(percent)
 		g.gcPercent = percent
 	}

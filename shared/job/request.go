@@ -199,7 +199,7 @@ func (c Configuration) allowsReference(variable Variable) bool {
 			return configured.ConfigMapRef != nil && configured.ConfigMapRef.Name == variable.ConfigMapRef.Name
 		}
 		return false
-	}) || variable.SecretRef == nil && variable.ConfigMapRef == nil
+	}) || (variable.SecretRef == nil && variable.ConfigMapRef == nil)
 }
 
 // AllowsImage reports whether an already accepted run may be executed with image: it is the job's own image,

@@ -346,7 +346,7 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome, took
 			b.finish(pending, result, nil)
 		case outcome.isPermanentFailure && !pending.outcomeUnknown:
 			b.finish(pending, nil, outcome.err)
-		case result == nil && !outcome.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
+		case (result == nil && !outcome.maybeDelivered) || code == wire.Code_CODE_UNAVAILABLE:
 			// Nothing happened in this attempt.
 			if outcome.isPermanentFailure {
 				b.finish(pending, nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err))

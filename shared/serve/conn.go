@@ -245,7 +245,7 @@ func (c *conn) hasUnreadInput() (hasInput bool) {
 		hasInput = err == nil && n > 0
 	})
 	detached := c.detachedConn.Load() // loaded last, because the connection may just have been detached
-	return hasInput || detached != nil && detached.hasUnreadInput()
+	return hasInput || (detached != nil && detached.hasUnreadInput())
 }
 
 // withSocket calls f with the descriptor of c, unless c is closed.

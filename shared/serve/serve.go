@@ -427,7 +427,7 @@ func (s *Server) closeConnsWhenServerIdle(ctx context.Context) {
 		idleChecks++
 		// Restart the wait if a request is in progress, or if a connection was left open because of unread
 		// input.
-		if !s.conns.hasNoRequests() || idleChecks == requiredChecks && s.conns.closeWithoutRequestOrInput() > 0 {
+		if !s.conns.hasNoRequests() || (idleChecks == requiredChecks && s.conns.closeWithoutRequestOrInput() > 0) {
 			idleChecks = 0
 		}
 	}

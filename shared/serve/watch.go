@@ -44,11 +44,11 @@ const (
 // started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	// BodyOf returns nil unless the whole body is already buffered in memory.
-	if r.ProtoMajor != 1 || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
+	if r.ProtoMajor != 1 || (r.ContentLength != 0 && http1.BodyOf(r) == nil) || r.Header["Upgrade"] != nil {
 		return false
 	}
 	c := requestConn(r)
-	if c == nil || r.TLS != nil && !c.onFastPath.Load() {
+	if c == nil || (r.TLS != nil && !c.onFastPath.Load()) {
 		return false
 	}
 	w.conn = c
@@ -171,7 +171,7 @@ func (w *Watch) pollForDisconnect() {
 		n, err := peekByte(fd)
 		// Recvfrom returns an unwrapped syscall.Errno, so err can be compared directly.
 		//nolint:errorlint // as in net/http, only the unwrapped error counts
-		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR
+		disconnected = (err == nil && n == 0) || (err != nil && err != syscall.EAGAIN && err != syscall.EINTR)
 		return disconnected || err == nil
 	})
 	if disconnected {

@@ -87,7 +87,7 @@ func explainUnusedDotnetSetting(canonicalKey, name string) (string, bool) {
 	}
 	for _, n := range unusedDotnetSettingNotes {
 		if canonicalKey == n.key || trimListIndex(canonicalKey) == n.key ||
-			strings.HasSuffix(n.key, ":") && strings.HasPrefix(canonicalKey, n.key) {
+			(strings.HasSuffix(n.key, ":") && strings.HasPrefix(canonicalKey, n.key)) {
 			return n.note, true
 		}
 	}

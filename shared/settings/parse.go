@@ -99,7 +99,7 @@ func (f field) bounds() (minValue, maxValue int64, hasBounds bool) {
 func (f field) clampToBounds(value string) string {
 	minValue, maxValue, hasBounds := f.bounds()
 	n, ok := typed.Size(value)
-	if !hasBounds || !ok || n >= minValue && n <= maxValue {
+	if !hasBounds || !ok || (n >= minValue && n <= maxValue) {
 		return value
 	}
 	return strconv.FormatInt(min(max(n, minValue), maxValue), 10)

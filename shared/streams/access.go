@@ -33,7 +33,10 @@ func MayRead(c *wire.StreamCaller, s Scope) bool {
 
 // MayAdminister reports whether a caller may delete a stream and change its subscriptions.
 func MayAdminister(c *wire.StreamCaller, s Scope) bool {
-	return c.GetOperator() || c.GetPublicAdministration() && MayRead(c, s)
+	if c.GetOperator() {
+		return true
+	}
+	return c.GetPublicAdministration() && MayRead(c, s)
 }
 
 // SeesNamespace reports whether a caller that may read a stream also sees the functions of a namespace in it, and the

@@ -102,7 +102,7 @@ func (w *walker) walkFields(path string, t reflect.Type) {
 		f := t.Field(i)
 		tag, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
-		case tag == "-" || !f.IsExported() && !f.Anonymous:
+		case tag == "-" || (!f.IsExported() && !f.Anonymous):
 		case f.Anonymous && tag == "":
 			inner := f.Type
 			if inner.Kind() == reflect.Pointer {

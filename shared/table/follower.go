@@ -245,9 +245,9 @@ func (f *Follower) pullAndApply(
 	if isFullPull {
 		// Only the leader's own digest has its Leader field set.
 		sourceIsAuthoritative := digest.GetLeader() != "" || leaderDigest == nil ||
-			digest.GetVersion().GetEpoch() == leaderDigest.GetVersion().GetEpoch() &&
+			(digest.GetVersion().GetEpoch() == leaderDigest.GetVersion().GetEpoch() &&
 				digest.GetCount() == leaderDigest.GetCount() &&
-				compareVersions(digest.GetVersion(), leaderDigest.GetVersion()) >= 0
+				compareVersions(digest.GetVersion(), leaderDigest.GetVersion()) >= 0)
 		f.Table.dropUnlisted(listedNames, digest.GetVersion(), sourceIsAuthoritative)
 	}
 	return digest, nil

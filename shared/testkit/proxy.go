@@ -227,7 +227,7 @@ func (p *Proxy) forwardChunk(c *connPair, dst net.Conn, chunk []byte, fromClient
 		}
 		c.clientBytes += int64(len(chunk))
 	}
-	if fromClient && faults.DropUp || !fromClient && faults.DropDown {
+	if (fromClient && faults.DropUp) || (!fromClient && faults.DropDown) {
 		return true
 	}
 	_, err := dst.Write(chunk)

@@ -12,7 +12,7 @@ func Host(text string) (string, bool) {
 	text = strings.ToLower(Unquote(text))
 	if _, rest, ok := strings.Cut(text, "://"); ok {
 		u, err := url.Parse("http://" + rest)
-		if err != nil || u.User != nil || u.Path != "" && u.Path != "/" || u.RawQuery != "" {
+		if err != nil || u.User != nil || (u.Path != "" && u.Path != "/") || u.RawQuery != "" {
 			return text, false
 		}
 		text = u.Host
@@ -36,7 +36,7 @@ func isValidHostName(host string) bool {
 			return false
 		}
 		for i := range len(label) {
-			if c := label[i]; !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-') {
+			if c := label[i]; !((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-') {
 				return false
 			}
 		}

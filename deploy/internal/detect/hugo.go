@@ -29,7 +29,7 @@ func (pr project) findHugoConfig() string {
 			}
 			name := dir + "config." + extension // the older name, which many other programs use too
 			if pr.hasFile(name) &&
-				(pr.hasDir("archetypes") || pr.hasDir("content") && hugoBaseURLPattern.MatchString(pr.readFile(name))) {
+				(pr.hasDir("archetypes") || (pr.hasDir("content") && hugoBaseURLPattern.MatchString(pr.readFile(name)))) {
 				return name
 			}
 		}

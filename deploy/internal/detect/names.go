@@ -42,7 +42,7 @@ func toHostLabel(text string) string {
 	for _, c := range norm.NFKD.String(text) {
 		c = unicode.ToLower(c)
 		switch {
-		case c >= 'a' && c <= 'z' || c >= '0' && c <= '9':
+		case (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'):
 			b.WriteRune(c)
 		case unicode.Is(unicode.Mn, c): // drop combining accents
 		case b.Len() > 0 && !strings.HasSuffix(b.String(), "-"):

@@ -10,7 +10,7 @@ import (
 // hasActivatedPythonEnv reports whether the user has activated a Python environment. Conda's "base"
 // environment does not count, because Conda activates it in every shell by default.
 func (pr project) hasActivatedPythonEnv() bool {
-	return pr.getenv("VIRTUAL_ENV") != "" || pr.getenv("CONDA_PREFIX") != "" && pr.getenv("CONDA_DEFAULT_ENV") != "base"
+	return pr.getenv("VIRTUAL_ENV") != "" || (pr.getenv("CONDA_PREFIX") != "" && pr.getenv("CONDA_DEFAULT_ENV") != "base")
 }
 
 // virtualenvDir returns the directory of the project's virtual environment. It returns "" if there is none, or
@@ -48,7 +48,7 @@ func (pr project) pythonCommand() []string {
 			return []string{tool.name, "run", "python"}
 		}
 	}
-	if pr.getenv("VIRTUAL_ENV") == "" && pr.isInstalled("python3") || !pr.isInstalled("python") {
+	if (pr.getenv("VIRTUAL_ENV") == "" && pr.isInstalled("python3")) || !pr.isInstalled("python") {
 		return []string{"python3"}
 	}
 	return []string{"python"}

@@ -107,7 +107,7 @@ func (c *classifier) classifyAndRecordChange(name string, now time.Time) bool {
 	}
 	// A write to a page that is still dirty does not show in the kernel's count of dirtied bytes.
 	mayBeInDirtyPages := c.writtenByApp[name] ||
-		info.Mode().IsRegular() && c.fingerprints[name].wasAppendedTo(path, info.Size())
+		(info.Mode().IsRegular() && c.fingerprints[name].wasAppendedTo(path, info.Size()))
 	byApp := evidencePointsToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, mayBeInDirtyPages),
 		c.writtenAtEveryStart[name])
 	if info.Size() > 0 { // an empty file was probably just truncated, and its writer is not known yet

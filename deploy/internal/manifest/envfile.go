@@ -114,7 +114,7 @@ func (p *envParser) parseLine(text string) (rest string, err error) {
 // value without its quotes, with escapes and references not yet expanded. quote is 0 for an unquoted value.
 func cutEnvValue(text string) (raw string, quote byte, rest string, err error) {
 	quoted := strings.TrimLeft(text, " \t")
-	if quoted == "" || quoted[0] != '"' && quoted[0] != '\'' {
+	if quoted == "" || (quoted[0] != '"' && quoted[0] != '\'') {
 		line, rest, _ := strings.Cut(text, "\n")
 		return trimComment(line), 0, rest, nil
 	}

@@ -42,7 +42,7 @@ func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	}
 	for i := range p.Functions {
 		f := &p.Functions[i]
-		if !functionNamePattern.MatchString(f.Name) || len(f.Command) == 0 && f.DebugURL == "" {
+		if !functionNamePattern.MatchString(f.Name) || (len(f.Command) == 0 && f.DebugURL == "") {
 			return p, fmt.Errorf("reading functions, jobs and processes: invalid function %q", f.Name)
 		}
 		f.Annotations = withDefaults(f.Annotations, defaultAnnotations)

@@ -66,7 +66,7 @@ func readAndMerge(files []string, vars Variables, load func(path string) (*node,
 	for _, file := range files {
 		n, fileProblems := load(file)
 		problems = append(problems, fileProblems...)
-		if n == nil && len(fileProblems) == 0 || n != nil && n.kind == null {
+		if (n == nil && len(fileProblems) == 0) || (n != nil && n.kind == null) {
 			emptyFileWarnings = append(emptyFileWarnings, Problem{File: file, Text: "is empty"})
 			n = nil
 		} else if n == nil {

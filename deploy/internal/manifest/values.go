@@ -85,7 +85,7 @@ func (b *manifestBuilder) readCommand(n *node, keyPath string) []string {
 	}
 	out := make([]string, 0, len(n.items))
 	for i, item := range n.items {
-		if item.kind != scalar || i == 0 && item.text == "" {
+		if item.kind != scalar || (i == 0 && item.text == "") {
 			b.addProblem(item, fmt.Sprintf("%s[%d]", keyPath, i), "must be a single value")
 			continue
 		}

@@ -25,7 +25,7 @@ func NewVariables(environ []string) Variables {
 
 func isVariableName(name string) bool {
 	for i, c := range name {
-		isLetter := c == '_' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+		isLetter := c == '_' || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
 		if !isLetter && (i == 0 || c < '0' || c > '9') {
 			return false
 		}

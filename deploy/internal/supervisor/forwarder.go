@@ -29,7 +29,7 @@ type portForwarder struct {
 // machine has no IPv6 or the edge is bound to neither an IPv4 loopback address nor 0.0.0.0.
 func listenIPv6Loopback(edgeAddress string) (*portForwarder, error) {
 	addr, err := netip.ParseAddrPort(edgeAddress)
-	if err != nil || !addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified() || !addr.Addr().Is4() {
+	if err != nil || (!addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified()) || !addr.Addr().Is4() {
 		return nil, nil // an address without a host, such as ":80", already includes ::1
 	}
 	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})

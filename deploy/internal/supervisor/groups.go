@@ -20,7 +20,7 @@ func withoutGroupRivals(functions []manifest.Function, isPaused func(name string
 	for _, f := range functions {
 		member, group, err := manifest.NeededMember(functions, f.Name)
 		hasRival := chosen[group] != "" && chosen[group] != member
-		if err != nil || hasRival || member != "" && (isPaused(member) || isPaused(f.Name)) {
+		if err != nil || hasRival || (member != "" && (isPaused(member) || isPaused(f.Name))) {
 			continue
 		}
 		chosen[group] = member

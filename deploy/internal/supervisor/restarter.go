@@ -77,7 +77,7 @@ func (r *restarter) run() {
 		}
 		if !stopped {
 			exitCount++
-			willRestart := r.policy == manifest.RestartAlways || r.policy == manifest.RestartOnFailure && failed
+			willRestart := r.policy == manifest.RestartAlways || (r.policy == manifest.RestartOnFailure && failed)
 			r.log.Warn("process exited", "process", r.name, "reason", reason, "again", willRestart)
 			r.failure = ""
 			if r.isHelper && (failed || exitCount >= maxReportedExits) {

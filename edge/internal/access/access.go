@@ -104,8 +104,12 @@ func (r Rules) Identify(request Request) Caller {
 	hostIsTrusted := (r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)) ||
 		isServiceHostOfProgram(request)
 	hasOperatorAddress := request.OnInternalListener && (isLoopback || r.isOperatorAddress(caller.Addr))
-	caller.fromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
-		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
+	switch {
+	case isFromWebPage(request), isLoopback && !hostIsTrusted:
+		caller.fromWebPage = true
+	case IsBrowserWithoutOrigin(request):
+		caller.fromWebPage = !hasOperatorAddress || isLoopbackAlias(request.Host)
+	}
 	if caller.mayBeProxy && (isLoopback || r.hasProxyName(caller.Addr)) {
 		caller.fromWebPage = true // a replica has this address too, and must not lend its permissions
 		caller.mayBeRelay = false
@@ -114,7 +118,7 @@ func (r Rules) Identify(request Request) Caller {
 		return caller
 	}
 	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
-	caller.isInternal = inInternalNetwork || request.OnInternalListener && isLoopback
+	caller.isInternal = inInternalNetwork || (request.OnInternalListener && isLoopback)
 	if request.OnInternalListener {
 		caller.isOperator = hasOperatorAddress
 	} else {

@@ -44,7 +44,7 @@ func entrySkipReason(firstField, name, key string) string {
 	_, startsWithHash := cutHashPrefix(firstField)
 	switch {
 	case name == "" || isHexSHA256(name) || startsWithHash ||
-		strings.ContainsAny(name, "$:=({") && hashFormatRegexp.MatchString(name):
+		(strings.ContainsAny(name, "$:=({") && hashFormatRegexp.MatchString(name)):
 		return "expected a name, followed by a key or by sha256: and the key's hash"
 	case !keyIsHashed && hashFormatRegexp.MatchString(key) && !isBase64(key):
 		return "the value looks like a hash in an unsupported format; write the key itself, or sha256: " +

@@ -71,7 +71,7 @@ func (d *Deliverer) acceptGrantLocked(grant *wire.Grant) {
 	// The request is too large. A streamed body may exceed wire.MaxPayload by the memory reserved for
 	// streaming.
 	case a.payloadSize > wire.MaxPayload+streamedBodyMemoryBytes ||
-		a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
+		(a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0):
 		d.rejectGrantLocked(noResponseResult(a, "the stored request exceeds the edge's size limit"))
 		return
 	}

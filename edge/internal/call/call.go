@@ -426,7 +426,7 @@ func (h *Handler) waitForLease(
 		return h.awaitFreeReplica(ctx, f)
 	}
 	hasUsableReplica := len(f.PendingDependencies()) == 0 && slices.ContainsFunc(f.Replicas(), (*replica.Replica).Usable)
-	if hasUsableReplica && (!time.Now().Before(deadline) || !isBusy && !h.backOffIfRestarting(ctx, f, caller)) {
+	if hasUsableReplica && (!time.Now().Before(deadline) || (!isBusy && !h.backOffIfRestarting(ctx, f, caller))) {
 		return nil, false // all replicas were tried
 	}
 	// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.

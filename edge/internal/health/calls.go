@@ -88,7 +88,7 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	}
 	expiry := failureExpiry
 	if newestFailureIndex >= recoverySuccessCount ||
-		f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].FinishedAt) {
+		(f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].FinishedAt)) {
 		expiry = recoveryDelay
 	}
 	issue.Text = fmt.Sprintf("%s failed %d of its last %d calls.", f.Name, failureCount, sampleSize)

@@ -223,7 +223,7 @@ func checkQueue(in *Installation, _ time.Time) Check {
 func checkScaler(in *Installation, _ time.Time) Check {
 	check := Check{Summary: "leader " + cmp.Or(in.LeadingScaler, "unknown")}
 	if !in.hasIssue(NoLeadingScaler) && !slices.ContainsFunc(in.Processes, func(p Process) bool {
-		return p.Program == Scaler && (p.IsOlder || p.Status != nil && p.Name == in.LeadingScaler)
+		return p.Program == Scaler && (p.IsOlder || (p.Status != nil && p.Name == in.LeadingScaler))
 	}) {
 		check.Unchecked = []string{"The leading scaler did not respond."}
 	}

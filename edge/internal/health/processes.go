@@ -102,7 +102,7 @@ func checkClocks(in *Installation, _ time.Time) Check {
 	slices.Sort(offsets)
 	for _, p := range processes {
 		skew, direction := p.ClockOffset-offsets[len(offsets)/2], "ahead of"
-		if skew.Abs() <= clockTolerance || p.Program == QueueNode && in.hasIssue(ClockSkew) { // Find has reported it
+		if skew.Abs() <= clockTolerance || (p.Program == QueueNode && in.hasIssue(ClockSkew)) { // Find has reported it
 			continue
 		}
 		if skew < 0 {

@@ -31,7 +31,7 @@ func (a *API) CheckDataOrigin(w http.ResponseWriter, r *http.Request, info *Requ
 	origin, policy := r.Header.Get("Origin"), a.publicDataCors()
 	// Browsers send no Origin when a page loads an image or a script. The page cannot be identified then, so
 	// such a request is allowed if the policy allows any other origin at all.
-	if policy.Allows(origin) || origin == "" && policy.AllowsAtLeastOneOrigin() {
+	if policy.Allows(origin) || (origin == "" && policy.AllowsAtLeastOneOrigin()) {
 		return true
 	}
 	Refuse(w, validate.Refusal{

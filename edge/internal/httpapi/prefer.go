@@ -34,7 +34,7 @@ func ParsePreferences(headerValues []string) Preferences {
 			value = strings.Trim(strings.TrimSpace(value), `"`)
 			switch strings.ToLower(strings.TrimSpace(name)) {
 			case "return":
-				p.ReturnRepresentation = p.ReturnRepresentation || !sawReturn && strings.EqualFold(value, "representation")
+				p.ReturnRepresentation = p.ReturnRepresentation || (!sawReturn && strings.EqualFold(value, "representation"))
 				sawReturn = true
 			case "respond-async":
 				p.RespondAsync = true

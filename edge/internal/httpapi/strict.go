@@ -158,7 +158,7 @@ func (a *API) subscribersOf(event string) []*replica.Function {
 func (a *API) refuseUnknownLocalhostName(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, requestRoute route.Route,
 ) bool {
-	if info.OnInternalListener || requestRoute.Family != route.Home && requestRoute.Family != route.Unknown {
+	if info.OnInternalListener || (requestRoute.Family != route.Home && requestRoute.Family != route.Unknown) {
 		return false
 	}
 	name := function.NormalizeHost(r.Host)

@@ -227,7 +227,7 @@ func (f *Function) Counts() Counts {
 // ActiveWithin reports whether the function is active now or was within the given window.
 func (f *Function) ActiveWithin(window time.Duration) bool {
 	lastActivityAt := f.lastActivityAt.Load()
-	return f.activeCount.Load() != 0 || lastActivityAt != 0 && f.tracker.nowNanos()-lastActivityAt < int64(window)
+	return f.activeCount.Load() != 0 || (lastActivityAt != 0 && f.tracker.nowNanos()-lastActivityAt < int64(window))
 }
 
 // IdleFor returns how long the function has been idle. ok is false while it is active and before its first

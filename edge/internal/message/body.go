@@ -119,7 +119,7 @@ func ReadBody(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Re
 func ReadOrStreamBody(
 	w http.ResponseWriter, r *http.Request, maxInlineBytes, maxBytes int64, memory *Reservation,
 ) ([]byte, *BodyStream, error) {
-	if maxInlineBytes >= maxBytes || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= maxInlineBytes {
+	if maxInlineBytes >= maxBytes || r.Body == nil || (r.ContentLength >= 0 && r.ContentLength <= maxInlineBytes) {
 		body, err := ReadBody(w, r, maxBytes, memory)
 		return body, nil, err
 	}

@@ -38,7 +38,7 @@ func (o *outboundRequest) parseRedirect(resp *http.Response) (location redirect,
 	}
 	for _, host := range []string{o.host, o.locationRewriter.ReplicaAddr, o.locationRewriter.Host, o.forwardedHost} {
 		location.isSameFunction = location.isSameFunction ||
-			host != "" && strings.EqualFold(trimDefaultPort(location.Host), trimDefaultPort(host))
+			(host != "" && strings.EqualFold(trimDefaultPort(location.Host), trimDefaultPort(host)))
 	}
 	location.isSameFunction = location.isSameFunction && (location.Scheme == "http" || location.Scheme == "https")
 	location.isReplica = trimDefaultPort(location.Host) == trimDefaultPort(o.locationRewriter.ReplicaAddr)
@@ -92,8 +92,8 @@ func (o *outboundRequest) followSlashRedirect(
 	path = toggleTrailingSlash(path)
 	redirectPath := location.EscapedPath()
 	if path == "" || !equalUnescaped(location.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
-		!equalUnescaped(redirectPath, path, url.PathUnescape) &&
-			!equalUnescaped(redirectPath, strings.TrimSuffix(o.forwardedPrefix, "/")+path, url.PathUnescape) {
+		(!equalUnescaped(redirectPath, path, url.PathUnescape) &&
+			!equalUnescaped(redirectPath, strings.TrimSuffix(o.forwardedPrefix, "/")+path, url.PathUnescape)) {
 		return nil
 	}
 	originalPath, _ := strings.CutSuffix(stored.GetPath(), "?")

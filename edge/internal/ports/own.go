@@ -26,7 +26,7 @@ func newOwnAddresses(addresses Addresses, functionPorts iter.Seq[int], previous 
 	for _, program := range addresses.Programs {
 		host, portText, _ := net.SplitHostPort(program)
 		port, _ := strconv.Atoi(portText)
-		if addr, err := netip.ParseAddr(host); host == "localhost" || err == nil && addr.IsLoopback() {
+		if addr, err := netip.ParseAddr(host); host == "localhost" || (err == nil && addr.IsLoopback()) {
 			own.localPorts[port] = true
 		}
 	}

@@ -181,7 +181,7 @@ func (f *Function) rotation(replicas []*Replica, skip func(*Replica) bool) []*Re
 
 // preferredOf returns r if it is available and preferable to best, and best otherwise. best may be nil.
 func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Replica {
-	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || skip != nil && skip(r) {
+	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || (skip != nil && skip(r)) {
 		return best
 	}
 	if f.exceedsWarmupLimit(r.state, r.state.load.OpenCalls()+1) {
@@ -395,7 +395,7 @@ func (l *Lease) End() {
 	if dialsLimited {
 		l.state.dialLimiter.onCallEnded()
 	}
-	if dialsLimited || l.state.isWarmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
+	if dialsLimited || l.state.isWarmingUp.Load() || (slots != (heldSlots{}) && l.Function.load.Pending() > 0) {
 		l.Function.set.notifyAvailable(l.Function)
 	}
 }

@@ -16,7 +16,7 @@ func (s *Set) DataNamespaceOf(addr netip.Addr) (namespace string, ok bool) {
 		if candidate == owner.systemNamespace || owner.trustsOtherNamespaces {
 			candidate = ""
 		}
-		if candidate != "" && owner.systemNamespace == "" || found && candidate != namespace {
+		if (candidate != "" && owner.systemNamespace == "") || (found && candidate != namespace) {
 			return "", false
 		}
 		namespace = candidate

@@ -136,7 +136,7 @@ func (l *Lease) UsePort(port *Port) error {
 	}
 	target := cmp.Or(port.ReplicaPort, l.Port)
 	isOwn := l.Function.set.IsOwnAddress
-	if l.IsWorker() || l.hasSharedAddress || isOwn != nil && isOwn(l.Host, target) {
+	if l.IsWorker() || l.hasSharedAddress || (isOwn != nil && isOwn(l.Host, target)) {
 		return ErrForbiddenTarget
 	}
 	if target != l.Port {

@@ -72,7 +72,7 @@ type heldSlots struct{ function, replica bool }
 func (f *Function) acquireSlots(r *Replica, kind load.Kind) (held heldSlots, ok bool) {
 	functionLimit, replicaLimit := f.syncLimits()
 	// The queue itself limits async calls and events.
-	if kind == load.Delivery || functionLimit <= 0 && replicaLimit <= 0 {
+	if kind == load.Delivery || (functionLimit <= 0 && replicaLimit <= 0) {
 		return held, true
 	}
 	for _, requirement := range []struct {
@@ -98,7 +98,7 @@ func (f *Function) acquireSlots(r *Replica, kind load.Kind) (held heldSlots, ok 
 
 func (f *Function) releaseSlots(state *replicaState, held heldSlots) {
 	revoked := held.function && f.slots.release()
-	revoked = held.replica && state.slots.release() || revoked
+	revoked = (held.replica && state.slots.release()) || revoked
 	if revoked {
 		f.set.markSlotsChanged(f.name)
 	}

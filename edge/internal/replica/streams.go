@@ -10,7 +10,7 @@ func (s *Set) StreamNamespaceOf(addr netip.Addr) (namespace string, found, ok bo
 		if candidate == owner.systemNamespace || owner.trustsOtherNamespaces {
 			candidate = ""
 		}
-		if candidate != "" && owner.systemNamespace == "" || found && candidate != namespace {
+		if (candidate != "" && owner.systemNamespace == "") || (found && candidate != namespace) {
 			return "", false, false
 		}
 		namespace = candidate

@@ -118,7 +118,7 @@ func (f Family) FirstSegment() string { return patternByFamily[f].literal }
 // reveal cookies to scripts.
 func (f Family) AllowsMethod(method string) bool {
 	p := &patternByFamily[f]
-	return slices.Contains(p.methods, method) || p.anyOtherMethod && method != "CONNECT" && method != "TRACE"
+	return slices.Contains(p.methods, method) || (p.anyOtherMethod && method != "CONNECT" && method != "TRACE")
 }
 
 // Methods returns the methods for an Allow header, which omit the uncommon ones that functions accept. It

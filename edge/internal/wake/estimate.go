@@ -12,7 +12,7 @@ type startEstimator struct {
 // beginColdStart records the beginning of a cold start. If one is already in progress it does nothing, unless
 // that one has taken ten times the typical duration and is presumed abandoned.
 func (s *startEstimator) beginColdStart(now time.Time) {
-	if s.startedAt.IsZero() || s.typicalDuration > 0 && now.Sub(s.startedAt) > 10*s.typicalDuration {
+	if s.startedAt.IsZero() || (s.typicalDuration > 0 && now.Sub(s.startedAt) > 10*s.typicalDuration) {
 		s.startedAt = now
 	}
 }

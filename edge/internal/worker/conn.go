@@ -151,7 +151,7 @@ func (c *conn) dispatchWaitingCallsLocked() {
 	for len(c.waitingCalls) > 0 {
 		ca := c.waitingCalls[0]
 		accepted := c.acceptsCallsLocked(ca.kind)
-		if accepted && (c.phase == phaseRegistering || ca.kind != kindEvent && len(c.activeCalls) >= c.maxCalls) {
+		if accepted && (c.phase == phaseRegistering || (ca.kind != kindEvent && len(c.activeCalls) >= c.maxCalls)) {
 			return
 		}
 		c.waitingCalls[0], c.waitingCalls = nil, c.waitingCalls[1:]

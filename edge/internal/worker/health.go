@@ -39,7 +39,7 @@ func (p *pingTracker) tick(now time.Time, sawActivity, isBusy bool) (shouldPing 
 	switch idleFor := now.Sub(p.lastActivityAt); {
 	case !p.firstUnansweredPingAt.IsZero():
 		shouldPing, unansweredFor = now.Sub(p.lastPingAt) >= unresponsiveTimeout, now.Sub(p.firstUnansweredPingAt)
-	case idleFor >= idlePingInterval || isBusy && idleFor >= busyPingInterval:
+	case idleFor >= idlePingInterval || (isBusy && idleFor >= busyPingInterval):
 		shouldPing = true
 		p.firstUnansweredPingAt = now
 	}
@@ -91,7 +91,7 @@ func (c *conn) checkHealth(now time.Time, currentSession uint64) {
 		c.writer.sendControl(websocket.PingMessage, "")
 	}
 	pongTimeout := max(minPongTimeout, c.syncTimeout, c.asyncTimeout)
-	if unansweredFor >= pongTimeout || unansweredFor >= unreachableTimeout && isPeerUnreachable(c.writer.socket.Conn) {
+	if unansweredFor >= pongTimeout || (unansweredFor >= unreachableTimeout && isPeerUnreachable(c.writer.socket.Conn)) {
 		c.hub.Log.Warn("closing the connection of an unresponsive worker",
 			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unansweredFor.Round(time.Second))
 		c.close(websocket.CloseGoingAway, "ping timed out")

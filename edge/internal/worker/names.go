@@ -34,7 +34,7 @@ func ParseNameAllowlist(items []string) (NameAllowlist, error) {
 func (n NameAllowlist) refusalReason(keyOwner, name string) string {
 	for _, pattern := range n[keyOwner] {
 		if prefix, isWildcard := strings.CutSuffix(pattern, "*"); pattern == name ||
-			isWildcard && strings.HasPrefix(name, prefix) {
+			(isWildcard && strings.HasPrefix(name, prefix)) {
 			return ""
 		}
 	}

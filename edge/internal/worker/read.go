@@ -150,7 +150,7 @@ func (c *conn) handleBinary(r io.Reader) error {
 	}
 	frame := protocol.ParseFrame(&header)
 	if frame.Length > maxBinaryMessageBytes ||
-		frame.Type == protocol.ResponseStart && frame.Length > protocol.MaxTextSize {
+		(frame.Type == protocol.ResponseStart && frame.Length > protocol.MaxTextSize) {
 		return closeError{websocket.CloseMessageTooBig, "frame too large"}
 	}
 	ca := c.findCall(frame.ID, kindSync)

@@ -36,7 +36,7 @@ func parseParameterLeniently(disposition, name string) string {
 	start := 0
 	for i, c := range disposition + ";" {
 		switch {
-		case i == len(disposition) || c == ';' && !inQuotes:
+		case i == len(disposition) || (c == ';' && !inQuotes):
 			key, value, _ := strings.Cut(disposition[start:i], "=")
 			words := strings.Fields(key) // the semicolon after "attachment" may be missing
 			if len(words) > 0 && strings.EqualFold(words[len(words)-1], name) {

@@ -41,7 +41,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	item := s.getItem(key)
 	for {
 		isNotModified := datafsm.MatchesETag(ifNoneMatch, item.ETag)
-		if (isNotModified || ifNoneMatch == nil && item.ETag == 0) && time.Now().Before(deadline) {
+		if (isNotModified || (ifNoneMatch == nil && item.ETag == 0)) && time.Now().Before(deadline) {
 			current, err := s.awaitChange(ctx, key, &item, deadline)
 			if err != nil {
 				return err

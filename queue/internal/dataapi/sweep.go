@@ -106,7 +106,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 			s.log.Debug("removing expired data failed; retrying later", "err", err)
 			return now.Add(retryInterval)
 		}
-		if freeCount == 0 && !lastResult.HasMore || !notify.Sleep(ctx, expireBatchPause) {
+		if (freeCount == 0 && !lastResult.HasMore) || !notify.Sleep(ctx, expireBatchPause) {
 			return now
 		}
 	}

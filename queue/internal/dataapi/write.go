@@ -74,7 +74,7 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 			prepared.storeCapacityBytes = s.capacityBytes(state.UsedBytes())
 			// Only dry runs (Trial) and writes that carry their body in the command are checked here. All
 			// others, such as files uploaded earlier in parts, are left to the state machine.
-			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, prepared.contentBytes, prepared.storeCapacityBytes)
+			fits = (!hasBody && !r.GetTrial()) || state.FitsQuota(write, prepared.contentBytes, prepared.storeCapacityBytes)
 		})
 		return fits
 	}

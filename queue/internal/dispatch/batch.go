@@ -138,7 +138,7 @@ func (a *assigner) pickEdge(needsStreams bool) *session {
 	for i := range a.connectedEdges {
 		edge := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
 		if edge.isExpiring || edge.stream == nil || edge.stream.closed || edge.load >= int(edge.capacity) ||
-			needsStreams && !edge.supportsStreams {
+			(needsStreams && !edge.supportsStreams) {
 			continue
 		}
 		if leastLoaded == nil || edge.load < leastLoaded.load {

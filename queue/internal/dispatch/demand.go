@@ -107,7 +107,7 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 // that have calls, and yields one empty part if there are none.
 func splitReport(demands []*wire.FunctionDemand, isFullReport bool) []*wire.DemandReport {
 	var reports []*wire.DemandReport
-	for len(demands) > 0 || isFullReport && len(reports) == 0 {
+	for len(demands) > 0 || (isFullReport && len(reports) == 0) {
 		size, count := 0, 0
 		for count < len(demands) {
 			// The 4 bytes allow for the element's protobuf tag and length prefix.

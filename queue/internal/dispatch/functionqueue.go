@@ -119,7 +119,7 @@ func newFunctionQueue(name string) *functionQueue {
 		callHistory: callHistory{refusals: map[uint64]refusal{}, interruptedCalls: map[uint64]*interruptedCall{}},
 		isolation:   isolation{isolatedAttempts: map[string][]isolatedAttempt{}, longAttempts: map[string]longAttempts{}},
 		delayedCalls: priority.New(func(a, b delayedCall) bool {
-			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
+			return a.dueAtMs < b.dueAtMs || (a.dueAtMs == b.dueAtMs && a.seq < b.seq)
 		}),
 		keys:             keyHistory{unblockedAtMs: map[uint64]int64{}, retries: map[uint64]retryingHolder{}},
 		cancelledSeqs:    map[uint64]struct{}{},

@@ -40,7 +40,7 @@ func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
 		m.payloadHashSum += recordHash(bucket, key, sum)
 	}
 	if bucket.isHashedInMetadata() || bucket == BucketCall || bucket == BucketIdempotencyKey ||
-		bucket == BucketMeta && string(key) == string(metaKeyMachineMetadata) {
+		(bucket == BucketMeta && string(key) == string(metaKeyMachineMetadata)) {
 		return
 	}
 	// In this bucket, the first byte of a key is the number of the Kind that owns the record.

@@ -34,7 +34,7 @@ type keyExpiry struct {
 
 func (k keyExpiry) expiresBefore(other keyExpiry) bool {
 	return k.expiresAtMs < other.expiresAtMs ||
-		k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
+		(k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0)
 }
 
 // expiredKeysDroppedPerInsert is the number of expired keys that are dropped for each new key, so that a

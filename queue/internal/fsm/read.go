@@ -73,7 +73,7 @@ func (m *Machine) ExcessDeadLetters(maxPerFunction, maxTotal uint64) (function s
 	for name, f := range m.functions {
 		n := uint64(f.deadLetters.length)
 		switch {
-		case n > highestCount || n == highestCount && name < function:
+		case n > highestCount || (n == highestCount && name < function):
 			function, highestCount, secondHighestCount = name, n, highestCount
 		case n > secondHighestCount:
 			secondHighestCount = n

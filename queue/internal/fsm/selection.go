@@ -54,7 +54,7 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	// the latest of them on top.
 	earliestMatches := priority.New(func(a, b *call) bool { return a.seq > b.seq })
 	for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
-		if fn != nil && c.function != fn || !s.matches(c.seq, c.state) {
+		if (fn != nil && c.function != fn) || !s.matches(c.seq, c.state) {
 			continue
 		}
 		if (s.OnlyRetries && !c.waitsForRetry()) || (s.OnlyDelays && c.waitsForRetry()) {

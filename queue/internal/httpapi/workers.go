@@ -29,7 +29,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, 
 			if state.IsReserved(name) {
 				continue
 			}
-			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
+			if name == prefix || (isWildcard && strings.HasPrefix(name, prefix)) {
 				names = append(names, procstatus.WorkerName{
 					Name:             name,
 					QuotaOwner:       workerfsm.QuotaOwner(entry.Record),

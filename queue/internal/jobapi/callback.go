@@ -32,7 +32,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	jobCatalog, run := s.lookupCatalogAndRun(finalState.GetId())
-	if run == nil && len(finalState.GetId()) > 0 || !s.config.Table.Synced() {
+	if (run == nil && len(finalState.GetId()) > 0) || !s.config.Table.Synced() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
 			return nil, err
 		}

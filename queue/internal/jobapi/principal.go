@@ -34,7 +34,7 @@ func (p principal) classifyForJob(
 ) (kind wire.CallerKind, visible bool) {
 	// NamespacesApart means that namespaces are isolated from each other.
 	if p.namespaceScope == nil || !catalog.GetNamespacesApart() ||
-		jobConfig != nil && slices.Contains(p.namespaceScope.GetNamespaces(), jobConfig.GetNamespace()) {
+		(jobConfig != nil && slices.Contains(p.namespaceScope.GetNamespaces(), jobConfig.GetNamespace())) {
 		return p.kind, true
 	}
 	// The job is not in one of the caller's namespaces, so the caller counts as external. GetElsewhere

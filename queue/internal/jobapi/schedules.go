@@ -43,7 +43,7 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		key = nil // the result shows the caller that the key was ignored
 	}
 	// A key arrives as a hash. HashIdempotencyKey is called only for the length of one.
-	if len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", "")) || len(put.GetSchedules()) == 0 {
+	if (len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", ""))) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a schedule key must have 16 bytes and at least one schedule")
 	}
 	requestedName := put.GetSchedules()[0].GetJob()

@@ -209,7 +209,7 @@ func (r *Resolver) isNameInUse(name string) bool {
 		return true
 	}
 	e, ok := r.table.Get(parseWorkload(name).name)
-	return ok && e.Record.GetWorkload() == name || r.IsShortNameInInstallNamespace(name)
+	return (ok && e.Record.GetWorkload() == name) || r.IsShortNameInInstallNamespace(name)
 }
 
 // IsShortNameInInstallNamespace reports whether name is the short name of a workload that runs in the
@@ -268,5 +268,5 @@ func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 		return false
 	}
 	namespace := home.toWorkload(storedName).namespace
-	return namespace == "" || !slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces)
+	return namespace == "" || (!slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces))
 }

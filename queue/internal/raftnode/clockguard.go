@@ -98,7 +98,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 // allowsLeader reports whether the named node may lead: either the verdict trusts its clock, or there is
 // still no majority and the tie-break has timed out.
 func (l clockLease) allowsLeader(v clockVerdict, name string) bool {
-	return v.allowsLeader(name) || l.tieBreakTimedOut && !v.hasTrustedMajority
+	return v.allowsLeader(name) || (l.tieBreakTimedOut && !v.hasTrustedMajority)
 }
 
 // waitUntilClockLeaseEnds blocks until ctx ends or the lease has to be acquired again: the wall clock has

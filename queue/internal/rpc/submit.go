@@ -285,7 +285,7 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 	}
 	// A large request body is not in the payload. It was uploaded beforehand, in parts (see addPutPart).
 	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Checksum: a.GetBodySum()}
-	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
+	if (body.Parts == 0) != (body.Size == 0) || (body.Parts == 0 && body.Checksum != 0) {
 		return refuse(wire.Code_CODE_INVALID, "the body's part count does not match its size")
 	}
 	accept := raftcmd.Accept{

@@ -123,7 +123,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 		j.CallsWait = p.isClosedTo(m, f) // the state machine then keeps a worker's name in its namespace
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
-		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName())
+		isNameTaken = isNameTaken || (isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName()))
 		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, f)
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:

@@ -90,7 +90,7 @@ func (s *Server) NotifyWorkerChanges(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
 		// TopicKind marks a change in a kind, a pluggable state machine. The worker registry is one of them.
-		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number {
+		if c.Topic == fsm.TopicSession || (c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number) {
 			s.workerWatchState.updateAndNotify(func() {})
 			return
 		}

@@ -126,7 +126,7 @@ func (p *planner) planCreation(name string, requests []request) {
 		case reason != "":
 			p.refuse(name, r, reason)
 		case i != creator && r.isPrivate() == isPrivate &&
-			(!isPrivate || !r.joinsOnly && r.namespace == requests[creator].namespace):
+			(!isPrivate || (!r.joinsOnly && r.namespace == requests[creator].namespace)):
 			p.addSubscription(name, r, false)
 		}
 	}
@@ -184,7 +184,7 @@ func (p *planner) planEndings(s *stream.Stream) {
 		case !sub.Settings.GetDeclared():
 			// An operator's subscription stays, but follows the function to another namespace.
 			isRefused := s.RefusalReason(info.Private, f.namespace) != ""
-			if isRefused != sub.Suspended || !isRefused && f.namespace != sub.Settings.GetNamespace() {
+			if isRefused != sub.Suspended || (!isRefused && f.namespace != sub.Settings.GetNamespace()) {
 				p.addSubscribeCommand(info.Name, sub.Function, &wire.StreamSubscribe{Namespace: f.namespace, Private: info.Private})
 			}
 		}

@@ -141,7 +141,7 @@ func (st *functionState) isBusyAfterDrain(now time.Time) bool {
 func (t *leaderTerm) startIdleChecks(
 	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
 ) (nextAt time.Time) {
-	if !st.awaitsIdleChecks() && !st.turn.ChecksIdle || st.scaleRequestInFlight || st.scaleOutcomeUnknown {
+	if (!st.awaitsIdleChecks() && !st.turn.ChecksIdle) || st.scaleRequestInFlight || st.scaleOutcomeUnknown {
 		return time.Time{}
 	}
 	check, interval := st.idleChecks.check, decide.IdleCheckInterval(now, f.Spec)

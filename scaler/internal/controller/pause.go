@@ -128,7 +128,7 @@ func (t *leaderTerm) keepAwakeStage(now time.Time) (stage decide.KeepAwakeStage,
 	switch {
 	case t.queueState.readAt.IsZero() && t.inheritedKeepAwake:
 		return decide.WakeAfterDependencies, time.Time{}
-	case request == nil || !t.inheritedKeepAwake && request.requestedAt.Before(t.processStartedAt):
+	case request == nil || (!t.inheritedKeepAwake && request.requestedAt.Before(t.processStartedAt)):
 		return decide.KeepAwakeOff, time.Time{}
 	case now.Before(request.dependencyWaitEndsAt):
 		return decide.WakeAfterDependencies, request.dependencyWaitEndsAt

@@ -18,7 +18,7 @@ import (
 // currentListeners returns the listeners of the edges whose state is known and recent.
 func currentListeners(loads *demand.Loads, now time.Time) []demand.EdgeListeners {
 	return slices.DeleteFunc(loads.Listeners(), func(edge demand.EdgeListeners) bool {
-		return !edge.HasFullReport && edge.Report == nil || now.Sub(edge.ReceivedAt) > demand.MaxReportAge
+		return (!edge.HasFullReport && edge.Report == nil) || now.Sub(edge.ReceivedAt) > demand.MaxReportAge
 	})
 }
 

@@ -323,7 +323,7 @@ func (t *leaderTerm) updateActivity(now time.Time, fn *workload.Function, st *fu
 	// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
 	// an absent worker or a paused function for days. The next leader sees them in the queue, so their
 	// waiting is not saved, and the queue's log stays idle.
-	isStalled := calls.Queued > 0 && (input.Paused || fn.Kind == wire.KindWorker && len(fn.Replicas) == 0)
+	isStalled := calls.Queued > 0 && (input.Paused || (fn.Kind == wire.KindWorker && len(fn.Replicas) == 0))
 	activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt)
 	if !isStalled && !t.queueState.readAt.IsZero() && activeAt.After(t.activityToSave[input.Name]) {
 		t.activityToSave[input.Name] = activeAt

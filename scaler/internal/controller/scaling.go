@@ -17,7 +17,7 @@ func (t *leaderTerm) scalingInputs(
 	now time.Time, st *functionState, f *decide.Function, incompleteReason string,
 ) *decide.AutoscalerInputs {
 	rules := f.Spec.Scale
-	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
+	if rules == nil || (rules.Target == nil && len(rules.Triggers) == 0) {
 		st.scalingHistory = nil
 		return nil
 	}

@@ -400,7 +400,7 @@ func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idl
 
 // earliest returns the earlier of two times, ignoring a zero time.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -424,7 +424,7 @@ func (ev *Evaluator) NextToStart(name string) []string {
 		dep := ev.byName[candidate]
 		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 ||
 			dep.SchedulingFailure != "" || dep.Spec.Group != nil ||
-			(dep.ExitedSuccessfully || ev.staysStopped(dep)) && candidate != name {
+			((dep.ExitedSuccessfully || ev.staysStopped(dep)) && candidate != name) {
 			continue
 		}
 		if unreadyDeps, _ := ev.unreadyDependencies(dep); len(unreadyDeps) == 0 {

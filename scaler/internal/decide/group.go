@@ -156,7 +156,7 @@ func (p *groupPass) plan(turns map[string]Turn) {
 			reevaluateAt = p.advanceHandover(holder, waiters)
 		}
 		mayStart = (holder.Restart.IsReplacing() || holder.StartUnconfirmed) && !p.turn.isYielding() && !p.limits.NoStart &&
-			!slices.ContainsFunc(p.members, func(m *Member) bool { return m.HasProcess || m != holder && m.isWanted() })
+			!slices.ContainsFunc(p.members, func(m *Member) bool { return m.HasProcess || (m != holder && m.isWanted()) })
 	case !isBlocked:
 		holder, reevaluateAt = p.grant(waiters)
 		mayStart = holder != nil
@@ -276,7 +276,7 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 			p.waitingSince[m.Name] = p.ev.now
 		}
 		// A member that has exited by itself is started again only for its own calls.
-		if p.wantsToStart(m) || m.ExitedSuccessfully && !m.isWanted() && p.ev.hasWaitingWork(m.Function, time.Time{}) {
+		if p.wantsToStart(m) || (m.ExitedSuccessfully && !m.isWanted() && p.ev.hasWaitingWork(m.Function, time.Time{})) {
 			waiters = append(waiters, m)
 		}
 	}
@@ -388,6 +388,6 @@ func (ev *Evaluator) hasWaitingWork(f *Function, wokenAfter time.Time) bool {
 	pinnedReplicas, _ := f.activeOverride(ev.now)
 	async := f.AsyncCalls
 	return f.OpenCalls.WaitingForReplica > 0 || async.Queued > 0 || triggerReplicas > 0 || pinnedReplicas > 0 ||
-		async.Delayed > 0 && !async.NextAttemptAt.IsZero() && !ev.now.Before(async.NextAttemptAt) ||
-		f.LastWakeRequestAt.After(wokenAfter) && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL))
+		(async.Delayed > 0 && !async.NextAttemptAt.IsZero() && !ev.now.Before(async.NextAttemptAt)) ||
+		(f.LastWakeRequestAt.After(wokenAfter) && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL)))
 }

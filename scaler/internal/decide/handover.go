@@ -59,7 +59,7 @@ func (p *groupPass) advanceHandover(holder *Member, waiters []*Member) (reevalua
 		return time.Time{}
 	}
 	_, isDependentBusy := p.findUnpassedCheck(dependents, h.drainedAt)
-	if holder.IsBusyAfterDrain || !h.drainedAt.IsZero() && isDependentBusy {
+	if holder.IsBusyAfterDrain || (!h.drainedAt.IsZero() && isDependentBusy) {
 		*h = handover{phase: awaitingIdle, resumedAt: p.ev.now}
 	}
 	reevaluateAt = p.updateBusyDrain(holder, waiters)

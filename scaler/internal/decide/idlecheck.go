@@ -54,7 +54,7 @@ func (s *ReplicaIdleState) Record(now time.Time, result IdleResult) {
 // has never been ready, because a function that cannot start would otherwise stay up for MaxDelay.
 func (s *ReplicaIdleState) MayStop(now time.Time, check *function.IdleCheck) bool {
 	return s.Outcome == IdlePassed ||
-		s.Outcome == IdleFailed && (!s.WasReady || !now.Before(s.FailingSince.Add(check.MaxDelay)))
+		(s.Outcome == IdleFailed && (!s.WasReady || !now.Before(s.FailingSince.Add(check.MaxDelay))))
 }
 
 // IdleCheckInterval returns the time between two idle checks of a replica that is waiting to be stopped.
@@ -92,7 +92,7 @@ func (ev *Evaluator) applyIdleCheck(f *Function, d *Decision) {
 func (ev *Evaluator) replicasToKeep(f *Function, drainsBusyReplicas bool) (keep int, cause ReplicaIdleState) {
 	for i, state := range f.IdleStates {
 		if state.MayStop(ev.now, f.Spec.IdleCheck) ||
-			drainsBusyReplicas && (state.Outcome == IdleBusy || state.Outcome == IdleFailed) {
+			(drainsBusyReplicas && (state.Outcome == IdleBusy || state.Outcome == IdleFailed)) {
 			continue
 		}
 		if state.Outcome > cause.Outcome {

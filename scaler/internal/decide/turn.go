@@ -75,7 +75,7 @@ func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 		t.IdleCheckAfter = memberTurn.handover.drainedAt
 	}
 	isLeaving := memberTurn.handover.phase > awaitingIdle ||
-		memberTurn.Holder != "" && memberTurn.yieldsTo != "" && !m.HeldByIdleCheck
+		(memberTurn.Holder != "" && memberTurn.yieldsTo != "" && !m.HeldByIdleCheck)
 	if isAbsent || (isLeaving && !memberTurn.holdOfDependents.Serves) {
 		t.awaitedMembers = append(t.awaitedMembers, m.Name)
 	}

@@ -40,7 +40,7 @@ func (l *Loads) Listeners() []EdgeListeners {
 // recordListeners stores the listeners of a report. The first part of a full report that has none means that
 // there are none.
 func (e *edgeLoad) recordListeners(now time.Time, report *wire.LoadReport) {
-	if report.GetListeners() != nil || report.GetFull() && report.GetPart() == 0 {
+	if report.GetListeners() != nil || (report.GetFull() && report.GetPart() == 0) {
 		e.listeners, e.listenersAt = report.GetListeners(), now
 	}
 }

@@ -53,7 +53,7 @@ func (d *Driver) CopyReplicaLog(
 	if active := d.workloadByName[function]; active != nil {
 		for _, info := range active.containers {
 			if info.state.Name == replica ||
-				replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
+				(replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt))) {
 				source = info
 			}
 		}

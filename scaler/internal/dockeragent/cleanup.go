@@ -144,7 +144,7 @@ func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer)
 	}
 	agentKilled := agentWasKilled(ctx, o.StateDir)
 	shouldRemove := func(c container.Summary) bool {
-		return removeEverything || agentKilled && label.InNamespace(c.Labels, cmp.Or(o.Namespace, label.DefaultNamespace))
+		return removeEverything || (agentKilled && label.InNamespace(c.Labels, cmp.Or(o.Namespace, label.DefaultNamespace)))
 	}
 	var ids []string
 	for _, c := range functionContainers {

@@ -30,7 +30,7 @@ func (info *containerInfo) unclonableReason() string {
 		return ""
 	}
 	for _, m := range info.inspected.Mounts {
-		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !engine.IsAnonymousVolume(m)) {
+		if m.RW && (m.Type == mount.TypeBind || (m.Type == mount.TypeVolume && !engine.IsAnonymousVolume(m))) {
 			return fmt.Sprintf("it is not scaled beyond the replicas that you started, "+
 				`because all replicas would write to %s; if that is safe, add the label %s: "true"`,
 				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)

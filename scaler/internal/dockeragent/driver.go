@@ -357,7 +357,7 @@ func (d *Driver) executeAction(
 		return id, err
 	}
 	// As a last safeguard, touch only containers of functions, and remove only clones.
-	if target == nil || !function.IsFunction(target.labels) || a.Kind == plan.Remove && !target.state.IsClone {
+	if target == nil || !function.IsFunction(target.labels) || (a.Kind == plan.Remove && !target.state.IsClone) {
 		return a.ID, errors.New("the container is not managed by SlimFaas")
 	}
 	switch a.Kind {

@@ -17,7 +17,7 @@ func (d *Driver) PublishedPorts(ctx context.Context) (mappings []string, err err
 	}
 	for port, bindings := range ownContainer.NetworkSettings.Ports {
 		for _, b := range bindings {
-			isOnLoopback := !b.HostIP.IsValid() || b.HostIP.Is4() && (b.HostIP.IsLoopback() || b.HostIP.IsUnspecified())
+			isOnLoopback := !b.HostIP.IsValid() || (b.HostIP.Is4() && (b.HostIP.IsLoopback() || b.HostIP.IsUnspecified()))
 			if isOnLoopback && port.Proto() == network.TCP {
 				mappings = append(mappings, fmt.Sprintf("%s:%d", b.HostPort, port.Num()))
 			}

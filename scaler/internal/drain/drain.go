@@ -26,7 +26,7 @@ type Version struct{ Epoch, Seq uint64 }
 
 // Before reports whether v is older than other.
 func (v Version) Before(other Version) bool {
-	return v.Epoch < other.Epoch || v.Epoch == other.Epoch && v.Seq < other.Seq
+	return v.Epoch < other.Epoch || (v.Epoch == other.Epoch && v.Seq < other.Seq)
 }
 
 // Victim identifies one incarnation of a replica that was chosen to stop. Instance changes when a replica of

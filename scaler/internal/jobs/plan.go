@@ -82,7 +82,7 @@ func NewPlan(in PlanInput) Plan {
 		}
 		slotsUsed[run.Job]++
 		observed, exists := in.ObservedRuns[run.Name]
-		if !exists || !observed.Phase.IsTerminal() && !observed.ImageUnavailable {
+		if !exists || (!observed.Phase.IsTerminal() && !observed.ImageUnavailable) {
 			imagesInUse[in.imageOf(run)] = true
 		}
 		if !exists && run.HasStarted {

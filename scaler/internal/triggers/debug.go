@@ -32,7 +32,7 @@ func (t *Triggers) Evaluate(ctx context.Context, function string, request *wire.
 		evalTime = time.Now()
 	}
 	value, err := q.evaluate(ctx, stores, defaultInterval, evalTime)
-	if errors.Is(err, errNoData) || err == nil && (math.IsNaN(value) || math.IsInf(value, 0)) {
+	if errors.Is(err, errNoData) || (err == nil && (math.IsNaN(value) || math.IsInf(value, 0))) {
 		return 0, errNotFinite
 	}
 	return value, err

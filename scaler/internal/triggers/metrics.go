@@ -222,9 +222,9 @@ func (j *scrapeJob) scrapeAll(
 			failedCount, len(endpoints), j.scrapeProblem)
 	}
 	for targetName, successAt := range j.lastSuccessAt {
-		if now.Sub(successAt) > maxGap || targetName != "" && !slices.ContainsFunc(endpoints, func(e endpoint) bool {
+		if now.Sub(successAt) > maxGap || (targetName != "" && !slices.ContainsFunc(endpoints, func(e endpoint) bool {
 			return e.targetName == targetName
-		}) {
+		})) {
 			delete(j.lastSuccessAt, targetName)
 			delete(j.firstSuccessAt, targetName)
 		}

@@ -225,7 +225,7 @@ func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 			continue
 		}
 		nameEnd := bytes.IndexAny(line, "{ \t")
-		if s.matchesAnyName || nameEnd == 0 || nameEnd > 0 && s.metricNames[string(line[:nameEnd])] {
+		if s.matchesAnyName || nameEnd == 0 || (nameEnd > 0 && s.metricNames[string(line[:nameEnd])]) {
 			selectedLines = append(append(selectedLines, bytes.TrimRight(line, "\r\n")...), '\n')
 		}
 	}

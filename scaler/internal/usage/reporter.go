@@ -179,7 +179,7 @@ func (s *usageSamples) add(resources orchestrator.Resources) {
 	}
 	s.lastSample = resources
 	s.needsReport = s.needsReport || !s.bytes.everSampled ||
-		resources.Cores >= 0 && !s.microcores.everSampled
+		(resources.Cores >= 0 && !s.microcores.everSampled)
 	s.bytes.add(resources.MemoryBytes)
 	if resources.Cores >= 0 {
 		s.microcores.add(int64(resources.Cores * 1e6))

@@ -201,7 +201,7 @@ func (w *Waker) WakeErrors() map[string]error {
 func (w *Waker) dropCancelled(workloads *workload.Snapshot, now time.Time) {
 	for name, pw := range w.pending {
 		if f := workloads.Functions[name]; f != nil &&
-			(pw.isCancelledByUserStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
+			(pw.isCancelledByUserStop(f, now) || (workloads.IsPaused(f) && !pw.inFlight)) {
 			delete(w.pending, name)
 			delete(w.lastWakeAt, name)
 		}

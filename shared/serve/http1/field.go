@@ -155,7 +155,7 @@ func printableLen(s string) (n int) {
 			break
 		}
 	}
-	for n < len(s) && (' ' <= s[n] && s[n] <= '~' || s[n] == '\t') {
+	for n < len(s) && ((' ' <= s[n] && s[n] <= '~') || s[n] == '\t') {
 		n++
 	}
 	return n

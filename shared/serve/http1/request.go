@@ -103,7 +103,7 @@ func (p *Requests) ReadStart(ctx context.Context, b []byte) (r *http.Request, si
 	header := p.parser.parse(fields, lineCount-1, isSimpleRequestField)
 	host, lengths, connection := header["Host"], header["Content-Length"], header["Connection"]
 	isHTTP10, wantsClose := proto == "HTTP/1.0", slices.ContainsFunc(connection, isClose)
-	if len(host) != 1 || len(lengths) > 1 || (isHTTP10 || wantsClose) && (!p.AllowClose || len(connection) > 1) {
+	if len(host) != 1 || len(lengths) > 1 || ((isHTTP10 || wantsClose) && (!p.AllowClose || len(connection) > 1)) {
 		return nil, 0
 	}
 	delete(header, "Host")
@@ -118,7 +118,7 @@ func (p *Requests) ReadStart(ctx context.Context, b []byte) (r *http.Request, si
 		Host:       host[0],
 		Header:     header,
 		Body:       http.NoBody,
-		Close:      wantsClose || isHTTP10 && len(connection) == 0,
+		Close:      wantsClose || (isHTTP10 && len(connection) == 0),
 	}).WithContext(ctx)
 	if isHTTP10 {
 		r.ProtoMinor = 0

@@ -70,7 +70,7 @@ func (r *Responses) ReadHeader(b []byte) (resp *http.Response, size int) {
 	r.parser.valueStorage = nil // not reused, because a proxy puts the value slices into its own response
 	header := r.parser.parse(fields, lineCount-1, isSimpleResponseField)
 	// net/http derives a missing Cache-Control from Pragma.
-	if header == nil || header["Pragma"] != nil && header["Cache-Control"] == nil {
+	if header == nil || (header["Pragma"] != nil && header["Cache-Control"] == nil) {
 		return nil, size
 	}
 	resp = &r.response

@@ -134,7 +134,7 @@ func (w *Answer) WriteHeader(status int) {
 				continue
 			}
 		case "Content-Encoding":
-			w.skipSniffing = w.skipSniffing || len(values) > 0 && values[0] != ""
+			w.skipSniffing = w.skipSniffing || (len(values) > 0 && values[0] != "")
 		case "Trailer":
 			w.declareTrailers(values)
 		}

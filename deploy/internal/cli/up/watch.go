@@ -150,8 +150,8 @@ func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) 
 		isSameFile := func(file string) bool {
 			return statedir.CanonicalPath(file) == statedir.CanonicalPath(filepath.Join(statedir.CanonicalPath(dir), path))
 		}
-		if t.envFile != "" && isSameFile(t.envFile) ||
-			!t.hasOwnWatcher && !slices.ContainsFunc(s.app.definitionFiles, isSameFile) {
+		if (t.envFile != "" && isSameFile(t.envFile)) ||
+			(!t.hasOwnWatcher && !slices.ContainsFunc(s.app.definitionFiles, isSameFile)) {
 			return path, true
 		}
 	}

@@ -142,7 +142,7 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 func isLocalManifest(root *yaml.Node) bool {
 	jobs := mappingValue(root, "jobs")
 	return mappingValue(root, "apiVersion") == nil && (mappingValue(root, "functions") != nil ||
-		mappingValue(root, "processes") != nil || jobs != nil && jobs.Kind == yaml.MappingNode)
+		mappingValue(root, "processes") != nil || (jobs != nil && jobs.Kind == yaml.MappingNode))
 }
 
 // mappingValue returns the value of a key, or nil if n is not a mapping or lacks the key.

@@ -66,7 +66,7 @@ func (r *Report) checkKubernetesObject(n *yaml.Node) {
 	if !function.IsFunction(annotations) {
 		return
 	}
-	if cmp.Or(object.APIVersion, "apps/v1") != "apps/v1" || object.Kind != "Deployment" && object.Kind != "StatefulSet" {
+	if cmp.Or(object.APIVersion, "apps/v1") != "apps/v1" || (object.Kind != "Deployment" && object.Kind != "StatefulSet") {
 		r.addWarning(n.Line, name, function.UnscalableWarning(object.Kind+" "+name))
 		return
 	}

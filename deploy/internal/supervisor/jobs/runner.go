@@ -194,8 +194,8 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		exitCode, detail, output, stopped := r.runAttempt(j, rn, attempt, deadlineExpired)
 		timedOut := isClosed(deadlineExpired) && (stopped || exitCode != 0)
 		// The run has an outcome if it exceeded its deadline, succeeded or used up its retries.
-		hasOutcome := timedOut && !isClosed(rn.stopCh) ||
-			!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit)
+		hasOutcome := (timedOut && !isClosed(rn.stopCh)) ||
+			(!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit))
 		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfInterrupted(rn) {
 			return
 		}

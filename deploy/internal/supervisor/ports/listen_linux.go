@@ -43,7 +43,7 @@ func MayBeListening(port int) bool {
 	binary.NativeEndian.PutUint64(request[queryOneRequestSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
 	found := false
 	err := sockDiag.query(msgTypeQueryOne, 0, request, func([]byte) { found = true })
-	return found || err != nil && !errors.Is(err, unix.ENOENT)
+	return found || (err != nil && !errors.Is(err, unix.ENOENT))
 }
 
 // Message types, sizes and offsets from linux/inet_diag.h. One socket is requested with struct

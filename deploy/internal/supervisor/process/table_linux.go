@@ -72,7 +72,7 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 		isFork:     stat.Flags&flagForkNoExec != 0,
 		// State X is dead and Z is zombie. A process whose main thread has exited is shown as Z while its
 		// other threads still run.
-		isZombie:     stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
+		isZombie:     stat.State == "X" || (stat.State == "Z" && stat.NumThreads == 1),
 		cpuTime:      time.Duration(stat.UTime+stat.STime) * clockTick,
 		childCPUTime: time.Duration(stat.CUTime+stat.CSTime) * clockTick,
 	}, nil

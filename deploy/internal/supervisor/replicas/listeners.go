@@ -75,7 +75,7 @@ func (l *listenerTracker) scan(
 		foreign := l.foreignSockets[s.ID]
 		if !l.ownSocketIDs[s.ID] && (port == 0 || port == s.Port) &&
 			(foreign == nil || foreign.ownerSearchCount < maxOwnerSearches ||
-				searchAllProcesses && !foreign.searchedAllProcesses) {
+				(searchAllProcesses && !foreign.searchedAllProcesses)) {
 			unchecked = append(unchecked, s)
 		}
 	}

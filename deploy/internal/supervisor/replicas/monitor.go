@@ -168,9 +168,9 @@ func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
 	}
 	// A check without a Path only connects. That adds nothing once the socket is known, unless the check has
 	// its own Port or the socket belongs to a forwarder.
-	return m.health.check.None || m.listeners != nil && m.candidateSocket.Port == 0 &&
+	return m.health.check.None || (m.listeners != nil && m.candidateSocket.Port == 0 &&
 		m.health.nextCheck(now).Path == "" &&
-		m.health.check.Port == 0 && !m.needsForwarderProbe()
+		m.health.check.Port == 0 && !m.needsForwarderProbe())
 }
 
 // findAddress returns the address to probe. That becomes the replica's address, unless the socket is only a
@@ -312,7 +312,7 @@ func (m *monitor) mayBeTooBusy(now time.Time) bool {
 		return false
 	}
 	check := m.workload.fn.Spec.IdleCheck
-	return check != nil && m.health.wasEverReady && now.Sub(m.health.notReadySince) < check.MaxDelay ||
+	return (check != nil && m.health.wasEverReady && now.Sub(m.health.notReadySince) < check.MaxDelay) ||
 		ports.HasConnections(m.port)
 }
 
@@ -405,7 +405,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 // serves requests. A debugger's port responds with 400, and a database does not speak HTTP.
 func looksLikeAppPort(err error) bool {
 	var status *probe.StatusError
-	return err == nil || errors.As(err, &status) && status.Code != 400
+	return err == nil || (errors.As(err, &status) && status.Code != 400)
 }
 
 // rememberHealthPath caches for later starts whether the function serves /health.

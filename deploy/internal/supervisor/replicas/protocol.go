@@ -222,7 +222,7 @@ func (m *monitor) undoNonHTTPDetection() {
 // nil if they must wait for the monitor to declare it ready.
 func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
-	if h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP()) ||
+	if (h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP())) ||
 		h.wouldBeFloodedByEdges() || m.needsForwarderProbe() || len(m.workload.fn.HealthCommand) > 0 {
 		return nil
 	}

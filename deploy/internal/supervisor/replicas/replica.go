@@ -132,7 +132,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		annotationPort:  w.fn.Spec.Port,
 		portAtLastStart: f.opts.DiscoveryCache.get(&w.fn).HardcodedPort,
 		healthPort:      m.health.check.Port,
-		noHTTPProbe:     m.health.check.None || m.health.check.Path == "" && !m.health.usesDefaultPath,
+		noHTTPProbe:     m.health.check.None || (m.health.check.Path == "" && !m.health.usesDefaultPath),
 	}
 	switch m.run() {
 	case stopRequested:

@@ -167,7 +167,7 @@ func (o Routes) serveKeepAwake(w http.ResponseWriter, r *http.Request) {
 		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBodyBytes))
 		decoder.DisallowUnknownFields()
 		err := decoder.Decode(&request)
-		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 ||
+		if (err != nil && !errors.Is(err, io.EOF)) || decoder.More() || request.TimeoutSeconds < 1 ||
 			request.TimeoutSeconds > maxKeepAwakeSeconds {
 			httpapi.WriteBadRequest(w,
 				"The body must be empty or like {\"TimeoutSeconds\":90}, with a timeout between 1 second and 24 hours.")

@@ -147,7 +147,7 @@ func (request *scaleRequest) parse(
 			f.Name(), minReplicas, suggest.Command("restart", f.Name()))
 	}
 	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
-		maxReplicas > 0 && requestedReplicas > maxReplicas {
+		(maxReplicas > 0 && requestedReplicas > maxReplicas) {
 		//nolint:staticcheck // starts with a JSON field name
 		return 0, 0, fmt.Errorf("Replicas is %d, but must be from %d (ReplicasMin) to %s for %s",
 			requestedReplicas, minReplicas, maxReplicasText, f.Name())

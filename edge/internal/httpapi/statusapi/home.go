@@ -101,8 +101,8 @@ func RegisterHome(api *httpapi.API, h *Home) {
 	api.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		wantsPage := httpapi.WantsHTMLPage(r)
 		if wantsPage && h.Dashboard != nil {
-			if info.OnInternalListener && assets.Serve(w, r, "index.html") ||
-				!info.OnInternalListener && h.redirectToDashboard(w, r, info) {
+			if (info.OnInternalListener && assets.Serve(w, r, "index.html")) ||
+				(!info.OnInternalListener && h.redirectToDashboard(w, r, info)) {
 				return
 			}
 		}

@@ -122,7 +122,7 @@ func (l *loop) run() {
 		l.now = time.Now()
 		canAccept := false
 		for i := range events {
-			canAccept = canAccept || l.listener != nil && events[i].fd() == l.listener.FD
+			canAccept = canAccept || (l.listener != nil && events[i].fd() == l.listener.FD)
 			l.handleEvent(&events[i])
 		}
 		// Callers' sockets are added only after all events were handled, so that none gets an event that belongs

@@ -152,7 +152,7 @@ func (l *loop) writeOutput(c *callerConn, output *proxy.Output) bool {
 	n, errno := writePieces(c.FD, output, isLast)
 	c.sentOnePacket = c.hasNoOutput && n == size && size <= onePacketBytes
 	c.hasNoOutput = false
-	if n == size || errno != 0 && errno != syscall.EAGAIN {
+	if n == size || (errno != 0 && errno != syscall.EAGAIN) {
 		return n == size
 	}
 	b := backlogPool.Get().(*backlog)

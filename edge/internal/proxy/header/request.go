@@ -193,7 +193,7 @@ func isSetByEdge(name string) bool {
 // X-Forwarded-Ssl or X-Real-IP. Frameworks trust these fields, so only a trusted proxy may send them.
 func IsForwardingHeader(name string) bool {
 	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" ||
-		len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
+		(len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip"))
 }
 
 // ContainsToken reports whether any of the comma-separated lists contains name, ignoring case.

@@ -104,7 +104,7 @@ func hasPathPrefix(path, prefix string) bool {
 // remainder.
 func splitAuthority(location string) (authority, path string) {
 	scheme, rest, ok := strings.Cut(location, "://")
-	if !ok || !strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https") {
+	if !ok || (!strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https")) {
 		if after, isSchemeRelative := strings.CutPrefix(location, "//"); isSchemeRelative {
 			rest = after
 		} else {

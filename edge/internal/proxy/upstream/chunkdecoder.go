@@ -67,7 +67,7 @@ func (d *ChunkDecoder) Decode(input []byte) (payload []byte, hasExtraBytes bool,
 			d.state = chunkEnd
 		}
 	}
-	return payload, len(input) > 0 || d.IsDone() && len(d.partial) > 0, err
+	return payload, len(input) > 0 || (d.IsDone() && len(d.partial) > 0), err
 }
 
 // consumeLine consumes input up to the end of a line of framing, and returns the rest.

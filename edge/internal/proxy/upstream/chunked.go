@@ -24,7 +24,7 @@ func dedupeChunkedField(r *bufio.Reader) (isBufferFull bool) {
 		buf, _ := r.Peek(r.Buffered()) // cannot fail
 		n := bytes.IndexByte(buf[lineStart:], '\n')
 		// The byte after a line is needed to detect a continuation line. Only the final blank line has none.
-		if lineEnd := lineStart + n + 1; n < 0 || lineEnd == len(buf) && !isBlankLine(buf[lineStart:lineEnd]) {
+		if lineEnd := lineStart + n + 1; n < 0 || (lineEnd == len(buf) && !isBlankLine(buf[lineStart:lineEnd])) {
 			if _, err := r.Peek(len(buf) + 1); err != nil {
 				return errors.Is(err, bufio.ErrBufferFull)
 			}

@@ -322,8 +322,8 @@ func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
 // (by at most 5% of the time from now to the new one), it is kept, because setting a deadline costs more than
 // everything else the pool does.
 func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
-	if earlierBy := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && earlierBy >= 0 &&
-		earlierBy <= deadline.Sub(now)/20 ||
+	if earlierBy := deadline.Sub(c.readDeadline); (!c.readDeadline.IsZero() && earlierBy >= 0 &&
+		earlierBy <= deadline.Sub(now)/20) ||
 		c.readDeadline.Equal(deadline) {
 		return nil
 	}

@@ -32,7 +32,7 @@ func startDial(address string) (fd int, err error) {
 	if err == nil {
 		err = syscall.Connect(fd, peer)
 	}
-	if err != nil && !errors.Is(err, syscall.EINPROGRESS) || isConnectedToItself(fd, peer) {
+	if (err != nil && !errors.Is(err, syscall.EINPROGRESS)) || isConnectedToItself(fd, peer) {
 		_ = syscall.Close(fd)
 		return -1, fmt.Errorf("connecting to %s: %w", address, err)
 	}

@@ -23,7 +23,7 @@ func IsRebindingSafeHost(name string) bool {
 // isContainerHost matches host.docker.internal, host.containers.internal (Podman),
 // host.lima.internal and the like. The top-level domain .internal cannot be registered.
 func isContainerHost(name string) bool {
-	return name == "gateway.docker.internal" || strings.HasPrefix(name, "host.") && strings.HasSuffix(name, ".internal")
+	return name == "gateway.docker.internal" || (strings.HasPrefix(name, "host.") && strings.HasSuffix(name, ".internal"))
 }
 
 // HostNotAllowed is the refusal of a request whose host name is unknown, or not allowed for its route.

@@ -118,7 +118,7 @@ func checkSize(request Request, limits Limits) Refusal {
 			headerBytes += len(name) + len(v)
 		}
 	}
-	if fieldCount > MaxHeaders || limits.MaxHeaderBytes > 0 && headerBytes > limits.MaxHeaderBytes {
+	if fieldCount > MaxHeaders || (limits.MaxHeaderBytes > 0 && headerBytes > limits.MaxHeaderBytes) {
 		return Refusal{
 			Status: 431,
 			Type:   "headers-too-large",

@@ -110,7 +110,7 @@ func TraceID(traceparent string) string {
 	}
 	id := traceparent[idStart:idEnd]
 	for i := range len(id) {
-		if c := id[i]; !(c >= '0' && c <= '9' || c >= 'a' && c <= 'f') {
+		if c := id[i]; !((c >= '0' && c <= '9') || (c >= 'a' && c <= 'f')) {
 			return ""
 		}
 	}

@@ -105,7 +105,7 @@ func roundToDecimal(x *big.Rat) (*big.Rat, bool) {
 	for ; scale.Sign() > 0; scale.Quo(scale, ten) {
 		digits, remainder := new(big.Int).DivMod(new(big.Int).Mul(x.Num(), scale), x.Denom(), new(big.Int))
 		if comparedToHalf := remainder.Lsh(remainder, 1).Cmp(x.Denom()); comparedToHalf > 0 ||
-			comparedToHalf == 0 && digits.Bit(0) == 1 {
+			(comparedToHalf == 0 && digits.Bit(0) == 1) {
 			digits.Add(digits, big.NewInt(1))
 		}
 		if digits.BitLen() <= decimalBits {

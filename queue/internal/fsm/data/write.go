@@ -83,7 +83,7 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	if stored.IsExpired(a.nowMs) {
 		current = Item{}
 	}
-	if w.GetIfMatch() != nil && !MatchesETag(w.GetIfMatch(), current.ETag) ||
+	if (w.GetIfMatch() != nil && !MatchesETag(w.GetIfMatch(), current.ETag)) ||
 		MatchesETag(w.GetIfNoneMatch(), current.ETag) {
 		return fsm.Result{Code: fsm.Stale, IssuedID: current.ETag}
 	}
@@ -152,7 +152,7 @@ func (a applier) prepareItem(
 		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: errorMessage}
 	}
 	// A counter keeps its expiry time if the write sets none, or if KeepEnd asks to keep an existing one.
-	if item.ExpiresAtMs == 0 || w.GetKeepEnd() && current.ETag != 0 {
+	if item.ExpiresAtMs == 0 || (w.GetKeepEnd() && current.ETag != 0) {
 		item.ExpiresAtMs = current.ExpiresAtMs
 	}
 	item.Size, item.Inline = uint64(len(newValue)), newValue

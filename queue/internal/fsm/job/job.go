@@ -396,7 +396,7 @@ func (j *Job) hasExpiredRun(nowUnixMs int64) bool {
 		return false
 	}
 	ageMs := nowUnixMs - j.Finished[0].GetEndedUnixMs()
-	return ageMs > maxRetentionMs || len(j.Finished) > maxFinishedRuns && ageMs > minRetentionMs
+	return ageMs > maxRetentionMs || (len(j.Finished) > maxFinishedRuns && ageMs > minRetentionMs)
 }
 
 func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {

@@ -97,7 +97,7 @@ func (s *State) Load(key, value []byte) error {
 		f := &function{StatsFunction: &wire.StatsFunction{}, id: id}
 		// Level, the current replica count, is set while the function exists. Watched lists the time
 		// intervals in which it existed, so it cannot be empty then.
-		if proto.Unmarshal(value, f.StatsFunction) != nil || f.Level != nil && len(f.Watched) == 0 {
+		if proto.Unmarshal(value, f.StatsFunction) != nil || (f.Level != nil && len(f.Watched) == 0) {
 			return errMalformedRecord
 		}
 		s.functions[f.GetName()], s.functionsByID[id] = f, f

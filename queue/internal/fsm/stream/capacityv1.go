@@ -20,8 +20,8 @@ func (s *State) isOldestProtected(stream *Stream, nowUnixMs int64) bool {
 	number := stream.first()
 	return slices.ContainsFunc(stream.subscriptions, func(sub *subscription) bool {
 		d := sub.deliveries[number]
-		return d != nil && d.state != fsm.Dead ||
-			sub.record.GetNext() == number && s.isAddressedTo(stream.messages.at(0), sub)
+		return (d != nil && d.state != fsm.Dead) ||
+			(sub.record.GetNext() == number && s.isAddressedTo(stream.messages.at(0), sub))
 	})
 }
 

@@ -192,7 +192,7 @@ func (s *State) CallChanged(e *fsm.Entry, c *fsm.Call) {
 	d := s.deliveries[c.ID]
 	if sub := d.subscription; sub != nil {
 		sub.count(d, -1)
-		if d.isInProgress() && c.State != fsm.Queued || c.State == fsm.Succeeded {
+		if (d.isInProgress() && c.State != fsm.Queued) || c.State == fsm.Succeeded {
 			sub.record.LastStatus = c.LastStatus
 			sub.isDirty = true
 		}

@@ -121,7 +121,10 @@ func (s *State) RequiredNamespace(id raftcmd.ID) (namespace string, ok bool) {
 
 // Permits reports whether a caller may know of the stream and publish to it.
 func (s *Stream) Permits(caller Access) bool {
-	return !s.record.GetPrivate() || caller.Internal && caller.Namespace == s.record.GetNamespace()
+	if !s.record.GetPrivate() {
+		return true
+	}
+	return caller.Internal && caller.Namespace == s.record.GetNamespace()
 }
 
 // Info returns a snapshot of the stream.

@@ -155,7 +155,7 @@ type unusedNameUsage struct{ nameCount, bytes int }
 // exceedsQuota reports whether there are more than maxNames names, or several names whose records take more
 // than quotaBytesPerName for each allowed name. A maxNames of 0 means no limit.
 func (u unusedNameUsage) exceedsQuota(maxNames int) bool {
-	return maxNames > 0 && (u.nameCount > maxNames || u.nameCount > 1 && u.bytes/quotaBytesPerName > maxNames)
+	return maxNames > 0 && (u.nameCount > maxNames || (u.nameCount > 1 && u.bytes/quotaBytesPerName > maxNames))
 }
 
 // NamesToEvict returns the unused names to delete, oldest first, so that no quota owner keeps more than maxNames

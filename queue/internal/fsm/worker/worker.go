@@ -123,7 +123,7 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 	w, requestedFunction := join.GetWorker(), join.GetFunction()
 	existing := s.workers[w.GetId()]
 	if w.GetId() == "" || requestedFunction.GetName() == "" || w.GetFunction() != requestedFunction.GetName() ||
-		existing != nil && existing.GetFunction() != w.GetFunction() {
+		(existing != nil && existing.GetFunction() != w.GetFunction()) {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a worker needs an id and one function"}
 	}
 	f := s.functions[requestedFunction.GetName()]

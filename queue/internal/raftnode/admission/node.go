@@ -233,7 +233,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 // leader's status. The response tells it the leader's cluster ID, and whether this node is a voter, a
 // non-voter or no member in that cluster (RequesterSuffrage).
 func (n *Node) MustQueryLeader(leader string) bool {
-	return n.State == AwaitingAdd || n.State == Refilling && n.isClusterIDUnknownFor(leader) || n.IsOnlyMember()
+	return n.State == AwaitingAdd || (n.State == Refilling && n.isClusterIDUnknownFor(leader)) || n.IsOnlyMember()
 }
 
 // HandleLeaderStatus processes the leader's response to the query that MustQueryLeader demands, and returns

@@ -127,7 +127,7 @@ func (s Status) MayVote() bool { return s.State == NewlyAdded.String() || s.Stat
 // hasNeverCommitted reports whether the node cannot have taken part in a commit, because it is empty or has
 // only just bootstrapped.
 func (s Status) hasNeverCommitted() bool {
-	return s.State == Empty.String() || s.State == Unconfirmed.String() && s.Term <= 1 && s.CommitIndex <= 1
+	return s.State == Empty.String() || (s.State == Unconfirmed.String() && s.Term <= 1 && s.CommitIndex <= 1)
 }
 
 // wasSentWhileEmpty reports whether the sender had no data yet. The response to such a status proves nothing

@@ -207,7 +207,7 @@ func (c *ChecksummedLog) checksum(l *raft.Log) uint32 {
 // checksumMatches reports whether sum is valid for the entry. Earlier releases used fullChecksum in segments
 // too.
 func (c *ChecksummedLog) checksumMatches(l *raft.Log, extensions []byte, sum uint32) bool {
-	return c.IsMonotonic() && sum == metadataChecksum(l, extensions) || sum == fullChecksum(l, extensions)
+	return (c.IsMonotonic() && sum == metadataChecksum(l, extensions)) || sum == fullChecksum(l, extensions)
 }
 
 // fullChecksum covers an entry's header, data and extensions.

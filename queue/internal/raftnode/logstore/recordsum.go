@@ -39,7 +39,7 @@ func checksumRecord(meta *raft.SnapshotMeta) *recordChecksum {
 }
 
 func (c *recordChecksum) equal(other *recordChecksum) bool {
-	return c == nil && other == nil || c != nil && other != nil && *c == *other
+	return (c == nil && other == nil) || (c != nil && other != nil && *c == *other)
 }
 
 func (c *ChecksummedLog) readRecordChecksums() (checksums recordChecksums, err error) {

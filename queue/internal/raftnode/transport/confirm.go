@@ -31,7 +31,7 @@ func (c *Confirmations) Record(node string, sentAt time.Time, requestTerm, respo
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.byNode[node]; last.term > requestTerm || last.term == requestTerm && !sentAt.After(last.sentAt) {
+	if last := c.byNode[node]; last.term > requestTerm || (last.term == requestTerm && !sentAt.After(last.sentAt)) {
 		return
 	}
 	if c.byNode == nil {

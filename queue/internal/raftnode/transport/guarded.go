@@ -150,7 +150,7 @@ func (g *GuardedTransport) IsRoutineHeartbeat(term uint64) bool {
 		return false
 	}
 	ownTerm := r.CurrentTerm()
-	return term < ownTerm || term == ownTerm && r.State() == raft.Follower
+	return term < ownTerm || (term == ownTerm && r.State() == raft.Follower)
 }
 
 // RequestVote implements raft.Transport.

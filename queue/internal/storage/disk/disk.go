@@ -51,8 +51,8 @@ type Limits struct {
 
 // Validate returns an error if the limits are out of range or inconsistent.
 func (l Limits) Validate() error {
-	if l.RejectCallsPercent > 0 && l.RejectCallsPercent < 1 ||
-		l.TransferLeadershipPercent > 0 && l.TransferLeadershipPercent < 1 {
+	if (l.RejectCallsPercent > 0 && l.RejectCallsPercent < 1) ||
+		(l.TransferLeadershipPercent > 0 && l.TransferLeadershipPercent < 1) {
 		return fmt.Errorf("invalid disk thresholds %g%% and %g%%: expected percentages, such as 85 rather than 0.85",
 			l.RejectCallsPercent, l.TransferLeadershipPercent)
 	}

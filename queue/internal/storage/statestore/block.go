@@ -320,7 +320,7 @@ func (w *writeTx) writeBlockBucket(layout blockLayout, values []seqValue) error 
 	var standalone, referenced []seqValue
 	packable := make([]seqValue, 0, len(values))
 	for _, item := range values {
-		if item.value == nil && item.seq < nextUnusedSeq || item.seq < nextBlockSeq {
+		if (item.value == nil && item.seq < nextUnusedSeq) || item.seq < nextBlockSeq {
 			// A deletion must remove the stored value, if there can be one. A replacement must remove it only
 			// from a block or a reference, because a standalone value is simply overwritten.
 			deletedSeqs = append(deletedSeqs, item.seq)

@@ -198,7 +198,7 @@ func (i *IncomingSnapshot) parseHeader() error {
 	}
 	i.purpose = SnapshotPurpose(binary.BigEndian.Uint64(i.header[8:]))
 	i.remainingBytes = int64(binary.BigEndian.Uint64(i.header[24:]))
-	if i.remainingBytes <= 0 || i.purpose != ForFollower && i.purpose != ForBackup {
+	if i.remainingBytes <= 0 || (i.purpose != ForFollower && i.purpose != ForBackup) {
 		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.remainingBytes, i.purpose, ErrInvalidSnapshot)
 	}
 	i.checksum = crc32.Checksum(i.header, castagnoli)

@@ -112,7 +112,7 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 	if isScaleUp {
 		direction = in.Rules.Behavior.ScaleUp
 	}
-	if desired == in.CurrentReplicas || len(direction.Policies) == 0 && direction.SelectPolicy != "Disabled" {
+	if desired == in.CurrentReplicas || (len(direction.Policies) == 0 && direction.SelectPolicy != "Disabled") {
 		return desired
 	}
 	var chosenPolicy function.Policy
@@ -121,7 +121,7 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 		limitName = "policies without a value"
 		// Unless SelectPolicy says otherwise, the largest allowed change applies when scaling up, and the
 		// smallest when scaling down.
-		preferLargestChange := direction.SelectPolicy == "Max" || direction.SelectPolicy == "" && isScaleUp
+		preferLargestChange := direction.SelectPolicy == "Max" || (direction.SelectPolicy == "" && isScaleUp)
 		noPolicyYet := true
 		for _, policy := range direction.Policies {
 			if policy.Value <= 0 {
@@ -129,7 +129,7 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 			}
 			limit := h.replicasAllowedByPolicy(in, policy, isScaleUp)
 			change, chosenChange := distance(limit, in.CurrentReplicas), distance(allowed, in.CurrentReplicas)
-			if noPolicyYet || preferLargestChange && change > chosenChange || !preferLargestChange && change < chosenChange {
+			if noPolicyYet || (preferLargestChange && change > chosenChange) || (!preferLargestChange && change < chosenChange) {
 				allowed = limit
 				chosenPolicy = policy
 			}
@@ -139,7 +139,7 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 			limitName = fmt.Sprintf("%s %d per %d s", chosenPolicy.Type, chosenPolicy.Value, chosenPolicy.PeriodSeconds)
 		}
 	}
-	if isScaleUp && desired <= allowed || !isScaleUp && desired >= allowed {
+	if (isScaleUp && desired <= allowed) || (!isScaleUp && desired >= allowed) {
 		return desired
 	}
 	format := "%d desired, %d allowed"

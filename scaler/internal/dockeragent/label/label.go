@@ -35,7 +35,7 @@ const ComposeNumberBase = 1000
 // InNamespace reports whether a container belongs to the installation with the given namespace.
 func InNamespace(labels map[string]string, namespace string) bool {
 	labelValue := labels[Namespace]
-	return labelValue == namespace || labelValue == "" && namespace == DefaultNamespace
+	return labelValue == namespace || (labelValue == "" && namespace == DefaultNamespace)
 }
 
 // ShortName returns the short name of a container's function: the function that it is a clone of, its app label,

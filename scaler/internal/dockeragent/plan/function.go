@@ -161,7 +161,7 @@ func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCau
 		switch {
 		case ctr.IsClone:
 		case !ctr.shouldRun &&
-			(ctr.stopCause == CauseCompleted || ctr.stopCause == CauseStoppedByUser && ctr.signaledAt.Before(userStopCutoff)):
+			(ctr.stopCause == CauseCompleted || (ctr.stopCause == CauseStoppedByUser && ctr.signaledAt.Before(userStopCutoff))):
 			causes[id] = ctr.stopCause
 		case ctr.isServer:
 			causes[id] = CauseUnexplainedServerStop
@@ -287,7 +287,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 func (f *Function) IsAsleep(id string) bool {
 	ctr := f.containers[id]
 	return ctr != nil && !ctr.shouldRun && !ctr.actionInProgress &&
-		(ctr.Status == Paused || ctr.hasExited() && ctr.ExitedAt.Equal(ctr.classifiedExitAt))
+		(ctr.Status == Paused || (ctr.hasExited() && ctr.ExitedAt.Equal(ctr.classifiedExitAt)))
 }
 
 // addContainer starts tracking a container. It is wanted if it is running.

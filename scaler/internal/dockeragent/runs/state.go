@@ -30,7 +30,7 @@ func runDeadline(c *container.InspectResponse) time.Time {
 // remaining. Both are zero if the run has no deadline or is not running.
 func checkDeadline(c *container.InspectResponse) (expired bool, remaining time.Duration) {
 	deadline := runDeadline(c)
-	if deadline.IsZero() || !c.State.Running && !c.State.Restarting && !c.State.Paused {
+	if deadline.IsZero() || (!c.State.Running && !c.State.Restarting && !c.State.Paused) {
 		return false, 0
 	}
 	remaining = time.Until(deadline)
@@ -74,7 +74,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	}
 	deadline, policy := runDeadline(c), c.HostConfig.RestartPolicy
 	retriesLeft := state.ExitCode != 0 && policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
-	if !deadline.IsZero() && (!finishedAt.Before(deadline) || retriesLeft && !time.Now().Before(deadline)) {
+	if !deadline.IsZero() && (!finishedAt.Before(deadline) || (retriesLeft && !time.Now().Before(deadline))) {
 		run.State, run.EndedUnixMs = wire.LocalRunFailed, finishedAt.UnixMilli()
 		run.Detail = job.ReasonDeadlineExceeded + "; " + describeExit(state)
 		return run, 0

@@ -316,7 +316,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		replica.IsLeaving = src.Leaving
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
-	case src.State == wire.LocalBackoff || !hasAddress && src.State != wire.LocalReady:
+	case src.State == wire.LocalBackoff || (!hasAddress && src.State != wire.LocalReady):
 		replica.Phase = orchestrator.Pending
 	case src.State == wire.LocalReady:
 		replica.Phase = orchestrator.Ready

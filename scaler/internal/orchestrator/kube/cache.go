@@ -384,7 +384,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 				"list and watch Services, or set "+function.AnnotationPort)
 	}
 	stopsSomePods := o.annotations["SlimFaas/Scale"] != "" ||
-		o.annotations[function.AnnotationIdleCheck] != "" && o.replicas > 1
+		(o.annotations[function.AnnotationIdleCheck] != "" && o.replicas > 1)
 	if r.kind == kindDeployment && stopsSomePods && cluster.isPodPatchForbidden(r.namespace) {
 		w.DriverWarnings = append(w.DriverWarnings,
 			"on scale-down, Kubernetes chooses which pods to delete and may choose one with calls in flight; "+

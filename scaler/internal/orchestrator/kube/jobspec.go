@@ -308,8 +308,8 @@ func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt 
 			continue
 		}
 		if lastAttempt == nil || lastAttempt.FinishedAt.Before(&attempt.FinishedAt) ||
-			lastAttempt.FinishedAt.Equal(&attempt.FinishedAt) &&
-				lastAttempt.podName < attempt.podName {
+			(lastAttempt.FinishedAt.Equal(&attempt.FinishedAt) &&
+				lastAttempt.podName < attempt.podName) {
 			lastAttempt = attempt
 		}
 	}

@@ -230,7 +230,7 @@ func podPhase(
 	// serving container, which must be running for the pod to receive calls.
 	detail = stuckReason(pod)
 	switch {
-	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 ||
+	case status != nil && ((status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0) ||
 		status.State.Terminated != nil):
 		return orchestrator.Pending, cmp.Or(detail, "its container exited and will be restarted"), false
 	case pod.Status.PodIP == "":

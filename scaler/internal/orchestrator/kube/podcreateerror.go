@@ -74,7 +74,7 @@ func (cluster *clusterCache) isMissingPod(r workloadRef) bool {
 	}
 	for _, tracked := range cluster.podsByOwner[r] {
 		phase := cluster.replicaOf(tracked).Phase
-		if phase == orchestrator.TerminatingOrFailed || o.startsPodsInOrder && phase != orchestrator.Ready {
+		if phase == orchestrator.TerminatingOrFailed || (o.startsPodsInOrder && phase != orchestrator.Ready) {
 			return false // the controller creates no further pod until this one is gone or ready
 		}
 	}

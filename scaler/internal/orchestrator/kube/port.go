@@ -143,7 +143,7 @@ func tcpPorts(c *corev1.Container) (ports []uint32) {
 
 // tcpPortNumber returns number if it is a valid TCP port, and otherwise 0.
 func tcpPortNumber(protocol corev1.Protocol, number int32) uint32 {
-	if protocol != "" && protocol != corev1.ProtocolTCP || number < 1 || number > math.MaxUint16 {
+	if (protocol != "" && protocol != corev1.ProtocolTCP) || number < 1 || number > math.MaxUint16 {
 		return 0
 	}
 	return uint32(number)

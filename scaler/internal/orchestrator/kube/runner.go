@@ -194,7 +194,7 @@ func (d *Driver) CopyReplicaOutput(
 	d.mu.Lock()
 	for _, tracked := range d.cluster.podsByOwner[o.workloadRef] {
 		if tracked.pod.Name == replica ||
-			replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp)) {
+			(replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp))) {
 			pod = tracked.pod
 		}
 	}

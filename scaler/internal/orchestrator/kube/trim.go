@@ -116,7 +116,7 @@ func trimPod(object any) (any, error) {
 	var sidecars []corev1.Container // those that affect readiness or may receive calls
 	for i := range p.Spec.InitContainers {
 		c := &p.Spec.InitContainers[i]
-		if c.ReadinessProbe != nil || c.StartupProbe != nil || isSidecar(c) && len(c.Ports) > 0 {
+		if c.ReadinessProbe != nil || c.StartupProbe != nil || (isSidecar(c) && len(c.Ports) > 0) {
 			sidecars = append(sidecars, corev1.Container{
 				Name:           c.Name,
 				Ports:          c.Ports,

@@ -204,7 +204,7 @@ func checkLogTimes(t *testing.T, runner orchestrator.Runner, run orchestrator.Ru
 		var output strings.Builder
 		options := logquery.Options{TailLines: 10, Since: since, Timestamps: true}
 		err := runner.CopyRunOutput(t.Context(), &output, run.Name, options)
-		if err != nil || stampedLine.MatchString(output.String()) != wantLine || !wantLine && output.Len() > 0 {
+		if err != nil || stampedLine.MatchString(output.String()) != wantLine || (!wantLine && output.Len() > 0) {
 			t.Errorf("its output since %v is %q, %v", since, output.String(), err)
 		}
 	}
