@@ -10,12 +10,18 @@ import (
 )
 
 // closeIfAccessRulesConflict makes a function private if its rules would admit external callers to a container whose
-// own rules do not. Services with the same label app are replicas of one function, and `extends` copies that label.
+// own rules do not, and untrusted if one container is. Services with the same label app are replicas of one function,
+// and `extends` copies that label.
 func (w *workload) closeIfAccessRulesConflict(primary *containerInfo, state *wire.LocalWorkload) {
 	var service string
 	for _, other := range w.containers {
-		isOtherService := !other.state.IsClone && other.compose.Service != primary.compose.Service
-		if isOtherService && other.state.Status != plan.Removing && !primary.enforcesRulesOf(other) {
+		if other.state.IsClone || other.state.Status == plan.Removing || other.compose.Service == primary.compose.Service {
+			continue
+		}
+		if other.spec.DefaultTrust == function.Untrusted {
+			state.Annotations[function.AnnotationDefaultTrust] = "Untrusted"
+		}
+		if !primary.enforcesRulesOf(other) {
 			service = max(service, other.compose.Service) // the same one each time
 		}
 	}

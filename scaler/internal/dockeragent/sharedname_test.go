@@ -60,3 +60,20 @@ func TestServicesWithOneNameAndOtherAccessRulesArePrivate(t *testing.T) {
 		wantVisibility("after the removal", function.Public)
 	}
 }
+
+func TestUntrustedServiceGainsNoTrustByItsName(t *testing.T) {
+	t.Parallel()
+	older, newer := containerOnNetwork("shop", "plugin", "proxy"), containerOnNetwork("shop", "web", "proxy")
+	older.Created, newer.Created = "2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"
+	older.Config.Labels[label.App], newer.Config.Labels[label.App] = "app", "app"
+	older.Config.Labels[function.AnnotationDefaultTrust] = "Untrusted"
+	d := newInertDriver(t)
+	observe(d, older, newer)
+	if got := d.publishedState.Workload("app").Annotations[function.AnnotationDefaultTrust]; got != "Untrusted" {
+		t.Errorf("DefaultTrust = %q, want Untrusted", got)
+	}
+	observeRemoval(d, older)
+	if got := d.publishedState.Workload("app").Annotations[function.AnnotationDefaultTrust]; got != "" {
+		t.Errorf("DefaultTrust after the removal = %q, want none", got)
+	}
+}
