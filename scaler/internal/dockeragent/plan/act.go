@@ -63,6 +63,7 @@ func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time
 			nextCallAt = earlierDeadline(nextCallAt, dueAt)
 		default:
 			pending.actionInProgress = true
+			f.creations[number]++
 			actions = append(actions, Action{Kind: CreateClone, Number: number})
 		}
 	}
@@ -117,7 +118,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 			engineKillsAt.Sub(killAt) > minTimeSavedByKill
 	}
 	switch {
-	case ctr.Status == Removing:
+	case ctr.Status == Removing, ctr.IsClone && f.creations[ctr.ReplicaNumber] > 0:
 		return 0, dueAt, false
 	case ctr.shouldRun && ctr.Status == Paused:
 		return Unpause, ctr.nextActionAt, true
@@ -172,6 +173,7 @@ func (f *Function) RecordActionResult(now time.Time, a Action, errorText string)
 
 // recordCloneResult records the outcome of a CreateClone action, and schedules a retry if it failed.
 func (f *Function) recordCloneResult(now time.Time, a Action, errorText string) {
+	f.creations[a.Number]--
 	pending := f.pendingClones[a.Number]
 	if pending == nil {
 		return // Observe has already seen the clone, or it is no longer wanted

@@ -50,7 +50,9 @@ type Function struct {
 
 	containers    map[string]*trackedContainer
 	pendingClones map[int]*pendingClone // clones that are wanted but not yet created, by number
-	isScaleCapped bool                  // the last Scale asked for more replicas than are possible
+	// creations counts the CreateClone actions in progress, by number. A clone exists before it has all its networks.
+	creations     map[int]int
+	isScaleCapped bool // the last Scale asked for more replicas than are possible
 }
 
 // trackedContainer is a container's observed state together with its desired state and history.
@@ -302,6 +304,7 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 	if f.containers == nil {
 		f.containers = map[string]*trackedContainer{}
 		f.pendingClones = map[int]*pendingClone{}
+		f.creations = map[int]int{}
 	}
 	f.containers[c.ID] = ctr
 	if c.IsBeingRecreated {
