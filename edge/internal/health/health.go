@@ -16,7 +16,7 @@ import (
 // Kind identifies a type of issue. The values appear as metric labels, so they must not change.
 type Kind = function.IssueKind
 
-// The kinds of issue. docs/reference/diagnostics.md describes when each is raised and cleared.
+// The kinds of issue. docs/reference/diagnostics.md describes each.
 const (
 	FunctionTableNotSynced Kind = "no-table"
 	NoQueueLeader          Kind = "no-leader"

@@ -1,6 +1,15 @@
 // Package overdue holds the rule that decides whether a schedule of a job or function is failing. It judges what became
 // of the due work, and needs no list of the things that can stop it. `slimfaas doctor`, the dashboard, the lists and
 // the metrics all show its verdict.
+//
+// Due work includes the retry of a run and the replacement of an evicted pod. These waits do not count:
+//   - a pause, a turn in an exclusive group, or the start of the function or of a dependency, until it has failed;
+//   - a running run of the same job, until its deadline or, without one, until ExcusedUntil;
+//   - a run's own init container, or the function's other async calls;
+//   - the back-off before a retry: 10 s, doubled after each attempt, up to 10 minutes;
+//   - the time in which SlimFaas was off. A new leader continues the count, but restarting all nodes can reset it.
+//
+// A schedule that is edited, or whose job is removed and added again, is a new one and has no failures yet.
 package overdue
 
 import (
