@@ -12,6 +12,7 @@ import (
 
 // The reply to an NTLM challenge is valid only on the connection that has issued the challenge, and nothing in it tells
 // a proxy which one that was. The concurrent streams of an HTTP/2 caller therefore take turns with their handshakes.
+// Over HTTP/2, curl 7.88 with --ntlm --parallel abandons all but the first, even without a proxy. It needs --http1.1.
 
 // handshakeTimeout is how long an unfinished NTLM handshake delays the next one of the same caller. It starts when the
 // handshake has a replica, so a cold start does not count.

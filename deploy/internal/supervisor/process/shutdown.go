@@ -41,7 +41,7 @@ func (p *Process) Stop(forceStopCh <-chan struct{}) {
 //
 // The started process is often only a wrapper (sh -c, npm, go run) that exits on SIGTERM while the
 // application is still saving its state. The wrapper's exit therefore never shortens the grace period of its
-// descendants.
+// descendants. No process gets the stop signal twice from here, but make or npm may forward a copy.
 func (p *Process) supervise(spec Spec) {
 	select {
 	case <-p.stopRequested:
