@@ -22,6 +22,7 @@ func nestedOrigin(r *http.Request, info *httpapi.RequestInfo) *replica.Function 
 }
 
 // isFromGroupHolder reports whether f waits for its caller to stop, so that the caller could never get a response.
+// It detects only the holder's own calls. One from a third function or a dependent waits until it times out.
 func isFromGroupHolder(ctx context.Context, f *replica.Function, caller netip.Addr, remoteAddr string) bool {
 	if !f.AwaitsTurn() {
 		return false

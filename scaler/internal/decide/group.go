@@ -72,6 +72,10 @@ type GroupLimits struct {
 // Groups decides which member of each exclusive group runs. The member that runs is the group's holder, and the
 // time from its start to its end is a turn. Waiting members get their turns in the order in which they began to
 // wait. The zero value is ready to use; it learns the holders from the members that run.
+//
+// With n members, a request waits for at most max(MaxWait, drain timeout + stop), plus n-1 times (start + MinStay +
+// drain timeout + stop), plus its own member's start. It can wait longer for an idle check, a job run, the drain of
+// dependents, calls taken during a drain, or a holder that cannot be stopped.
 type Groups struct {
 	byID map[function.GroupID]*group
 }

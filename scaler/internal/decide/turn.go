@@ -51,6 +51,7 @@ type DependentsHold struct {
 	HasEarlierWork bool // the handover waits for work from before that
 	Serves         bool // new calls are taken after all, because a long request delays the handover
 	// HasServed is true from then on. The replicas are published as draining, so that the edges count those calls apart.
+	// They get no events while they finish those calls.
 	HasServed bool
 }
 

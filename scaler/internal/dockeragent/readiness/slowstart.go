@@ -23,6 +23,7 @@ func couldNotRun(result *container.HealthcheckResult) bool {
 }
 
 // mayStillBeStarting reports whether a container's failing health check says nothing yet about its start.
+// That ends once it has been ready, its check cannot run, its port is open, or maxUnhealthyStart has passed.
 func (r *State) mayStillBeStarting(now time.Time, target *Target) bool {
 	return !r.WasReady && !target.isHealthCheckBroken && !r.isPortOpen && now.Sub(target.StartedAt) < maxUnhealthyStart
 }
