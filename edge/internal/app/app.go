@@ -11,12 +11,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
-	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/cluster"
+	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
-	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
@@ -39,9 +37,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
-	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -65,58 +61,59 @@ type Options struct {
 // App is one edge. Call New, Listen, Run and Close once each, in this order.
 type App struct {
 	options Options
+	files   *files
 	log     *slog.Logger
 
-	loadTracker *load.Tracker
-	// functions holds this edge's runtime state of each function and its replicas. It is built from
-	// functionTable, the local copy of the records that the leading scaler publishes, which tableFollower
-	// keeps up to date.
-	functions      *replica.Set
-	functionTable  *table.Table
-	tableFollower  *table.Follower
-	reservedHosts  *reservedhosts.List
-	queueClient    *queueclient.Client
-	bus            *nc.Bus
-	tlsFiles       *tlsconf.Files             // nil if connections to the queue are not encrypted
-	publicCert     *tlsconf.PublicCertificate // nil if the public listener has no TLS
-	callerKeys     *apikey.Keys               // nil if callers' API keys are not configured
-	operatorKeys   *apikey.Keys               // nil if operators' API keys are not configured
-	tracer         *tracing.Tracer            // nil if tracing is off
-	loadShedder    *shed.Shedder              // nil if load shedding is off
-	eventLoops     *eventloop.Loops           // nil if the event loop is disabled or unsupported
-	uploadBudget   *message.Budget            // limits the async calls with a streamed body
-	proxyResolver  *trustedproxy.Resolver
-	proxyWarner    proxyOverlapWarner
-	wakeMetrics    *metrics.WakeHistogram
-	waker          *wake.Waker
-	loadReporter   *load.Reporter
-	replicaPool    *upstream.Pool // connections to replicas
-	addressGuard   *staleaddr.Guard
-	forwarder      *proxy.Forwarder
-	asyncDeliverer *async.Deliverer
-	eventPublisher *events.Publisher
-	edgeRoster     *events.Roster
-	recentAttempts *recent.AttemptLog
-	waitingPage    call.WaitingPage
-	dashboardFeed  *dashboard.Feed
-	healthChecker  *dashboard.HealthChecker
-	scrapeChecker  *dashboard.HealthChecker
-	api            *httpapi.API
-	dataIsPublic   bool
+	// The rest of the installation. functionTable is the local copy of the records that the leading scaler publishes,
+	// which tableFollower keeps up to date.
+	queueClient   *queueclient.Client
+	bus           *nc.Bus
+	functionTable *table.Table
+	tableFollower *table.Follower
+	edgeRoster    *events.Roster
+	clusterEdge   *cluster.Edge
+
+	// Accepting requests.
+	servers       servers
+	functionPorts *ports.Manager
+	projects      *projects.Set
+	api           *httpapi.API
+	eventLoops    *eventloop.Loops // nil if the event loop is disabled or unsupported
+	loadShedder   *shed.Shedder    // nil if load shedding is off
+	uploadBudget  *message.Budget  // limits the async calls with a streamed body
+	reservedHosts *reservedhosts.List
+	proxyResolver *trustedproxy.Resolver
+	proxyWarner   proxyOverlapWarner
+	dataIsPublic  bool
+
+	// Calling replicas. functions is this edge's runtime state of each function in functionTable.
+	functions        *replica.Set
+	waker            *wake.Waker
+	forwarder        *proxy.Forwarder
+	asyncDeliverer   *async.Deliverer
+	eventPublisher   *events.Publisher
+	replicaPool      *upstream.Pool
+	addressGuard     *staleaddr.Guard
+	departedReplicas *deadpeer.Departed
+
+	// Calling workers, which may be connected to another edge.
 	workerHub      *worker.Hub
-	functionPorts  *ports.Manager
-	projects       *projects.Set
-	peerPool       *upstream.Pool         // connections to other edges
+	peerPool       *upstream.Pool
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
-	publicServer, internalServer, adminServer *serve.Server
-	// workerServer accepts the workers' WebSocket connections. peerServer accepts the calls that other edges
-	// forward to those workers.
-	workerServer, peerServer *serve.Server // for workers, and for other edges that call them
-	isStopping               atomic.Bool
-	serving                  servingProbe
-	drainStartedAt           atomic.Pointer[time.Time]
-	shutdown                 chan struct{} // closed when the edge stops accepting requests
+	// Reporting.
+	loadTracker    *load.Tracker
+	loadReporter   *load.Reporter
+	recentAttempts *recent.AttemptLog
+	wakeMetrics    *metrics.WakeHistogram
+	tracer         *tracing.Tracer // nil if tracing is off
+	monitors       monitors
+
+	// Stopping.
+	isStopping     atomic.Bool
+	serving        servingProbe
+	drainStartedAt atomic.Pointer[time.Time]
+	shutdown       chan struct{} // closed when the edge stops accepting requests
 }
 
 // Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
@@ -136,12 +133,13 @@ func Run(ctx context.Context, options Options, log *slog.Logger) error {
 func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	options.Listen.MaxConnections = fitConnectionLimit(options.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
-		options:        options,
-		log:            log.With("edge", options.Name),
-		loadTracker:    load.NewTracker(),
-		functionTable:  table.New(),
-		recentAttempts: &recent.AttemptLog{EdgeName: options.Name},
-		shutdown:       make(chan struct{}),
+		options:          options,
+		log:              log.With("edge", options.Name),
+		loadTracker:      load.NewTracker(),
+		functionTable:    table.New(),
+		recentAttempts:   &recent.AttemptLog{EdgeName: options.Name},
+		departedReplicas: deadpeer.NewDeparted(),
+		shutdown:         make(chan struct{}),
 	}
 	a.projects = projects.New(options.Listen.ProjectsFile, a.log)
 	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
@@ -149,7 +147,9 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	if len(options.ProxyNames) > 0 {
 		a.options.AccessRules.NamedProxies = a.proxyResolver
 	}
-	if err := a.openFiles(); err != nil {
+	var err error
+	a.files, err = openFiles(&a.options, a.log)
+	if err != nil {
 		return nil, err
 	}
 	if err := a.checkQueueURLs(); err != nil {
@@ -161,6 +161,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		return nil, err
 	}
 	a.functions = replica.NewSet(a.loadTracker)
+	a.functions.LocalNetworks = localNetworks()
 	a.addressGuard = a.newAddressGuard()
 	a.replicaPool = upstream.NewGuarded(a.addressGuard)
 	transport, err := a.setUpWorkers(token)
@@ -181,10 +182,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		OnWaited:              a.wakeMetrics.Observe,
 		Dial:                  a.addressGuard.Wrap(new(net.Dialer).DialContext),
 	})
-	a.functions.OnAvailable = a.waker.RetryPending
 	a.setUpDelivery(transport)
-	a.loadReporter = a.newLoadReporter()
-	a.functionTable.OnChange(a.applyRecord)
 	a.reservedHosts = reservedhosts.New()
 	a.tableFollower = &table.Follower{
 		Table: a.functionTable,
@@ -193,39 +191,29 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		Pull:  a.queueClient.PullTable,
 		Log:   a.log,
 	}
-	collector := a.newDashboardCollector(access.AnyOperator())
-	a.healthChecker = dashboard.NewHealthChecker(a.newDashboardCollector(access.AnyOperator()))
-	a.scrapeChecker = a.newScrapeChecker()
-	a.dashboardFeed = dashboard.NewFeed(collector.Collect, collector.Poll)
+	a.loadShedder = a.newLoadShedder()
+	a.api = a.newAPI()
+	a.api.Projects = a.projects
+	a.dataIsPublic = options.Data.isPublic(a.log)
+	a.clusterEdge = a.newClusterEdge()
+	a.monitors = a.newMonitors()
 	a.buildServers()
+	a.loadReporter = a.newLoadReporter()
+	a.setCallbacks()
 	return a, nil
 }
 
-// openFiles reads the certificates, keys and pages that the settings name.
-func (a *App) openFiles() error {
-	options := a.options
-	var err error
-	a.tlsFiles, err = tlsconf.Open(options.Links.SecretsDir, a.log, "edge")
-	if err != nil {
-		return err
+// setCallbacks connects the function table and the replicas to the components that were built on them. No record
+// arrives before Run.
+func (a *App) setCallbacks() {
+	a.functionTable.OnChange(a.applyRecord)
+	a.functions.OnAvailable = a.waker.RetryPending
+	a.functions.OnSlotsChanged = a.asyncDeliverer.NotifySlotsChanged
+	a.functions.OnDeparted = a.departedReplicas.Add
+	a.functions.OnReady = a.departedReplicas.Remove
+	a.functions.IsOwnAddress = func(host string, port int) bool {
+		return a.projects.HasPort(port) || a.functionPorts.IsOwnAddress(host, port)
 	}
-	a.publicCert, err = tlsconf.OpenPublicCertificate(options.Listen.TLSCertFile, options.Listen.TLSKeyFile, a.log)
-	if err != nil {
-		return err
-	}
-	a.callerKeys, err = apikey.Open(options.Access.KeysFile, a.log)
-	if err != nil {
-		return err
-	}
-	a.operatorKeys, err = apikey.Open(options.Access.OperatorKeysFile, a.log)
-	if err != nil {
-		return err
-	}
-	mountInfo, _ := os.ReadFile("/proc/self/mountinfo") // absent outside Linux, which means no container
-	warnAboutFileMounts(a.log, string(mountInfo),
-		options.Access.KeysFile, options.Access.OperatorKeysFile, options.Listen.TLSCertFile, options.Listen.TLSKeyFile)
-	a.waitingPage, err = call.ReadWaitingPage(options.Sync.WaitingPageFile)
-	return err
 }
 
 // setUpDelivery creates the components that deliver async calls and events through transport.
@@ -246,7 +234,6 @@ func (a *App) setUpDelivery(transport *worker.Transport) {
 		Tracer:          a.tracer,
 		RecentAttempts:  a.recentAttempts,
 	})
-	a.functions.OnSlotsChanged = a.asyncDeliverer.NotifySlotsChanged
 	a.edgeRoster = &events.Roster{
 		Edge:        options.Name,
 		Incarnation: a.asyncDeliverer.Incarnation(),
@@ -255,7 +242,7 @@ func (a *App) setUpDelivery(transport *worker.Transport) {
 	a.eventPublisher = events.NewPublisher(events.Options{
 		Functions:          a.functions,
 		Transport:          transport.ForEvents(),
-		Waker:              a,
+		Waker:              a.waker,
 		MaxConcurrentCalls: options.Async.EventConcurrency,
 		Bus:                a.bus,
 		Roster:             a.edgeRoster,
@@ -271,63 +258,10 @@ func (a *App) newLoadReporter() *load.Reporter {
 		Tracker:     a.loadTracker,
 		EdgeName:    a.options.Name,
 		Incarnation: a.asyncDeliverer.Incarnation(),
-		Epoch:       a.functions.Epoch,
-		DrainingReplicas: func(name string) []*wire.DrainReport {
-			if f, ok := a.functions.Get(name); ok {
-				return f.DrainingReplicas()
-			}
-			return nil
-		},
-		BusyReplicas: func(name string) []*wire.BusyReplica {
-			if f, ok := a.functions.Get(name); ok {
-				return f.BusyReplicas()
-			}
-			return nil
-		},
-		RefusingReplicas: func(name string) []string {
-			if f, ok := a.functions.Get(name); ok {
-				return f.RefusingReplicas()
-			}
-			return nil
-		},
-		BacklogFullReplicas: func(name string) []string {
-			if f, ok := a.functions.Get(name); ok {
-				return f.ReplicasWithRecentDialTimeouts()
-			}
-			return nil
-		},
-		UnreachableReplicas: func(name string) []string {
-			if f, ok := a.functions.Get(name); ok {
-				return f.UnreachableReplicas()
-			}
-			return nil
-		},
-		CallTotals: func(name string) (all, failed uint64) {
-			if f, ok := a.functions.Get(name); ok {
-				return f.Calls.Totals()
-			}
-			return 0, 0
-		},
-		Outcomes: func(name string, now time.Time) health.RecentCalls {
-			if f, ok := a.functions.Get(name); ok {
-				return f.Outcomes.Snapshot(now)
-			}
-			return health.RecentCalls{}
-		},
-		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
+		Functions:   a.functions,
+		Listeners:   a.functionPorts.Report,
+		Publish:     func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
-}
-
-// WakeAndWait wakes a function and waits until one of its replicas can be called.
-func (a *App) WakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error {
-	// The zero quota.Caller means that no per-caller limit applies to the wait.
-	lease, _, err := a.waker.Acquire(ctx, f, quota.Caller{}, timeout)
-	if err != nil {
-		return err
-	}
-	// The lease only proves that a replica is available, so release it at once.
-	lease.End()
-	return nil
 }
 
 // applyRecord passes a changed entry of the function table to the edge's components. The function table calls
@@ -352,16 +286,4 @@ func (a *App) applyRecord(e *table.Entry) {
 // callerQuotaRule returns the share of each limited resource that one caller may use.
 func (a *App) callerQuotaRule() quota.Rule {
 	return quota.Rule{Percent: a.options.Listen.MaxPercentPerCaller, Log: a.log}
-}
-
-// TableDigest returns the version and checksum of this edge's function table, together with the name and
-// address of the leading scaler if one is known.
-func (a *App) TableDigest() *wire.TableDigest {
-	d := a.functionTable.Digest()
-	if leader := a.tableFollower.Leader(); leader != nil {
-		d.Leader, d.LeaderApi = leader.GetLeader(), leader.GetLeaderApi()
-		d.HelperFailures = leader.GetHelperFailures()
-		d.PlatformFailure = leader.GetPlatformFailure()
-	}
-	return d
 }

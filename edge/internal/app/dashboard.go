@@ -3,14 +3,27 @@ package app
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+// monitors are the consumers of dashboard collectors.
+type monitors struct {
+	feed   *dashboard.Feed
+	health *dashboard.HealthChecker // for the overview and `slimfaas doctor`
+	scrape *dashboard.HealthChecker // for metrics
+}
+
+func (a *App) newMonitors() monitors {
+	collector := a.newDashboardCollector(access.AnyOperator())
+	return monitors{
+		feed:   dashboard.NewFeed(collector.Collect, collector.Poll),
+		health: dashboard.NewHealthChecker(a.newDashboardCollector(access.AnyOperator())),
+		scrape: a.newScrapeChecker(),
+	}
+}
 
 // newDashboardCollector returns a dashboard collector. A collector is stateful, so each consumer needs its own.
 func (a *App) newDashboardCollector(viewer *access.Principal) *dashboard.Collector {
@@ -21,14 +34,14 @@ func (a *App) newDashboardCollector(viewer *access.Principal) *dashboard.Collect
 		StartedAt:     time.Now(),
 		Functions:     a.functions,
 		FunctionTable: a.functionTable,
-		Edge:          a,
+		Edge:          a.clusterEdge,
 		Roster:        a.edgeRoster,
 		Waker:         a.waker,
 		Queue:         a.queueClient,
 		Projects:      a.projects,
 		Viewer:        viewer,
 		PublicPort:    published.Parse(options.Listen.PublishedPorts)[options.Listen.publicPort()],
-		PublicTLS:     a.publicCert != nil,
+		PublicTLS:     a.files.publicCert != nil,
 	}
 }
 
@@ -38,26 +51,4 @@ func (a *App) newScrapeChecker() *dashboard.HealthChecker {
 	collector := a.newDashboardCollector(nil) // anyone may read metrics
 	collector.QueriesLoad = true
 	return dashboard.NewHealthChecker(collector)
-}
-
-// SubscribeLoadReports passes the edges' load reports to handle until stop is called.
-func (a *App) SubscribeLoadReports(handle func(*wire.LoadReport)) (stop func()) {
-	return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
-}
-
-// RequestLoadReports asks the other edges to report the load of all functions.
-func (a *App) RequestLoadReports() {
-	_ = a.bus.Publish(wire.SubjectLoadRequest, &wire.LoadAsk{Edge: a.options.Name}) // the collector repeats the request
-}
-
-// QueryLoad asks the other edges about the load of some functions, and passes the replies to handle until stop is
-// called.
-func (a *App) QueryLoad(functions []string, handle func(*wire.LoadReport)) (stop func(), err error) {
-	query := &wire.LoadAsk{Edge: a.options.Name, Functions: functions}
-	return a.bus.RequestStream(wire.SubjectLoadRequest, query, func(reply []byte, err error) {
-		var report wire.LoadReport
-		if err == nil && proto.Unmarshal(reply, &report) == nil { // otherwise the collector asks again
-			handle(&report)
-		}
-	})
 }

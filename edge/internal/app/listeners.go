@@ -19,27 +19,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
-// buildServers creates the HTTP API with its routes and metrics, and the servers for the listeners.
+// servers holds the server of each listener.
+type servers struct {
+	public   *serve.Server
+	internal *serve.Server
+	worker   *serve.Server // accepts the workers' WebSocket connections
+	peer     *serve.Server // accepts the calls that other edges forward to those workers
+	admin    *serve.Server
+}
+
+func (s *servers) all() []*serve.Server {
+	return []*serve.Server{s.public, s.internal, s.worker, s.peer, s.admin}
+}
+
+// buildServers registers the routes and metrics, and creates the servers for the listeners.
 func (a *App) buildServers() {
-	a.loadShedder = a.newLoadShedder()
 	// Uploads are limited only in number. They are streamed, so they reserve no bytes, and the byte limit is
 	// 0.
 	a.uploadBudget = message.NewBudget(a.options.Async.MaxUploads, 0, a.callerQuotaRule())
-	a.api = a.newAPI()
 	registry := obs.NewRegistry("edge")
 	metricsHandler := obs.Handler(registry, a.log)
 	syncHandler := a.newSyncHandler()
+	a.servers.internal = serve.New(a.internalServerOptions())
 	a.registerRoutes(syncHandler, metricsHandler)
 
 	if a.options.Listen.EventLoop {
 		a.eventLoops = eventloop.New(eventloop.Options{API: a.api, Calls: syncHandler, Pool: a.replicaPool, Log: a.log})
 	}
 	publicOptions := a.publicServerOptions()
-	a.publicServer = serve.New(publicOptions)
-	a.internalServer = serve.New(a.internalServerOptions())
+	a.servers.public = serve.New(publicOptions)
 	a.setUpPorts(syncHandler)
-	a.workerServer = a.newWorkerServer(publicOptions)
-	a.adminServer = serve.New(serve.Options{
+	a.servers.worker = a.newWorkerServer(publicOptions)
+	a.servers.admin = serve.New(serve.Options{
 		Name:       "admin",
 		Handler:    a.projects.WithReloadRoute(a.newAdminHandler(metricsHandler)),
 		Log:        a.log,
@@ -50,7 +61,7 @@ func (a *App) buildServers() {
 	registry.MustRegister(
 		a.newMetricsCollector(),
 		a.wakeMetrics,
-		metrics.HealthCollector(a.scrapeChecker.Issues),
+		metrics.HealthCollector(a.monitors.scrape.Issues),
 		metrics.NewWorkersGauge(a.workerHub.ConnCount),
 		metrics.StallCollector(a.api.StallBudget.Stats),
 		metrics.PortsCollector(a.functionPorts.Stats),
@@ -66,7 +77,7 @@ func (a *App) newMetricsCollector() *metrics.Collector {
 		LoadShedder:    a.loadShedder,
 		Bus:            a.bus,
 		Deliverer:      a.asyncDeliverer,
-		PublicServer:   a.publicServer,
+		PublicServer:   a.servers.public,
 		EventLoops:     a.eventLoops, // a nil *Loops counts no calls
 		EventPublisher: a.eventPublisher,
 	}
@@ -109,8 +120,8 @@ func (a *App) publicServerOptions() serve.Options {
 	if a.eventLoops != nil {
 		options.Parking = a.eventLoops
 	}
-	if a.publicCert != nil {
-		options.TLS = a.publicCert.Config()
+	if a.files.publicCert != nil {
+		options.TLS = a.files.publicCert.Config()
 	}
 	options.AdoptsConns = true // from the HTTP ports of functions
 	return options
@@ -150,7 +161,7 @@ func (a *App) publicListener() procstatus.Address {
 	listen := &a.options.Listen
 	return procstatus.Address{
 		Port:        published.Parse(listen.PublishedPorts)[listen.publicPort()],
-		TLS:         a.publicCert != nil,
+		TLS:         a.files.publicCert != nil,
 		BehindProxy: len(a.options.Access.TrustedProxies) > 0,
 	}
 }
@@ -170,7 +181,7 @@ func markActive(next http.Handler) http.Handler {
 func (a *App) Listen(ctx context.Context) error {
 	var workerErr error
 	if address := a.options.webSocketAddress(); address != "" {
-		workerErr = a.workerServer.Listen(ctx, address)
+		workerErr = a.servers.worker.Listen(ctx, address)
 		if errors.Is(workerErr, syscall.EADDRINUSE) {
 			a.log.Warn("the worker address is in use, so this edge accepts no workers there; set EDGE_WEBSOCKET_ADDRESS to "+
 				"another address, or to none", "address", address)
@@ -180,17 +191,17 @@ func (a *App) Listen(ctx context.Context) error {
 	return errors.Join(
 		workerErr,
 		a.listenForPeers(ctx),
-		a.publicServer.Listen(ctx, a.options.Listen.PublicAddress),
-		a.internalServer.Listen(ctx, a.options.Listen.InternalAddress),
-		a.adminServer.Listen(ctx, a.options.Listen.AdminAddress),
+		a.servers.public.Listen(ctx, a.options.Listen.PublicAddress),
+		a.servers.internal.Listen(ctx, a.options.Listen.InternalAddress),
+		a.servers.admin.Listen(ctx, a.options.Listen.AdminAddress),
 	)
 }
 
 // PublicAddr returns the address of the public listener.
-func (a *App) PublicAddr() net.Addr { return a.publicServer.Addr() }
+func (a *App) PublicAddr() net.Addr { return a.servers.public.Addr() }
 
 // InternalAddr returns the address of the internal listener.
-func (a *App) InternalAddr() net.Addr { return a.internalServer.Addr() }
+func (a *App) InternalAddr() net.Addr { return a.servers.internal.Addr() }
 
 // AdminAddr returns the address of the admin listener.
-func (a *App) AdminAddr() net.Addr { return a.adminServer.Addr() }
+func (a *App) AdminAddr() net.Addr { return a.servers.admin.Addr() }

@@ -313,7 +313,7 @@ func TestOnlyPermittedCallersSeeOutputOfReplicas(t *testing.T) {
 				for _, via := range []entrance{
 					{"public", a.PublicAddr().String(), "slimfaas"}, {"host", a.PublicAddr().String(), "shop.localhost"},
 					{"internal", a.InternalAddr().String(), "slimfaas"}, {"admin", a.AdminAddr().String(), "slimfaas"},
-					{"workers", a.workerServer.Addr().String(), "slimfaas"}, {"peer", a.peerServer.Addr().String(), "slimfaas"},
+					{"workers", a.servers.worker.Addr().String(), "slimfaas"}, {"peer", a.servers.peer.Addr().String(), "slimfaas"},
 				} {
 					checkMarker(t, via)
 				}

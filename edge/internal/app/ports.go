@@ -13,7 +13,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // setUpPorts creates the manager of the functions' ports.
@@ -24,16 +23,10 @@ func (a *App) setUpPorts(calls *call.Handler) {
 		AccessRules: a.options.AccessRules,
 		Allowed:     allowed,
 		Calls:       calls,
-		HTTPServer:  a.publicServer,
+		HTTPServer:  a.servers.public,
 		OnChange:    a.loadTracker.RequestFullReport,
 		Log:         a.log,
 	})
-	a.functions.IsOwnAddress = func(host string, port int) bool {
-		return a.projects.HasPort(port) || a.functionPorts.IsOwnAddress(host, port)
-	}
-	a.api.Projects = a.projects
-	a.functions.LocalNetworks = localNetworks()
-	a.loadReporter.Listeners = a.functionPorts.Report
 }
 
 // startPorts serves the ports of functions and projects until closePorts is called, which returns once they are closed.
@@ -43,7 +36,7 @@ func (a *App) startPorts(ctx context.Context, servingTasks *errgroup.Group) (clo
 	closed := make(chan struct{})
 	servingTasks.Go(func() error {
 		var projectPorts sync.WaitGroup
-		projectPorts.Go(func() { a.projects.Run(ctx, a.publicServer) })
+		projectPorts.Go(func() { a.projects.Run(ctx, a.servers.public) })
 		a.functionPorts.Run(ctx, a.portAddresses())
 		projectPorts.Wait()
 		close(closed)
@@ -61,7 +54,7 @@ func (a *App) startPorts(ctx context.Context, servingTasks *errgroup.Group) (clo
 func (a *App) portAddresses() ports.Addresses {
 	var addresses ports.Addresses
 	addresses.Host, _, _ = net.SplitHostPort(a.options.Listen.PublicAddress) // checked by Listen
-	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.peerServer, a.adminServer} {
+	for _, s := range a.servers.all() {
 		if addr, ok := s.Addr().(*net.TCPAddr); ok {
 			addresses.OwnPorts = append(addresses.OwnPorts, addr.Port)
 		}

@@ -23,8 +23,8 @@ import (
 func (a *App) connectToQueue(ctx context.Context) (token string, err error) {
 	options := a.options
 	var queueTLS *tls.Config
-	if a.tlsFiles != nil {
-		queueTLS = a.tlsFiles.Client(tlsconf.Names("queue"))
+	if a.files.tls != nil {
+		queueTLS = a.files.tls.Client(tlsconf.Names("queue"))
 	}
 	var busSeedFile string
 	if options.Links.SecretsDir != "" {
@@ -67,7 +67,7 @@ func (a *App) readBody(ctx context.Context, id []byte, fence, size uint64) async
 // checkQueueURLs calls CheckQueueURLs with this edge's settings, and logs a warning if EDGE_INSECURE has
 // allowed an unencrypted connection to another machine.
 func (a *App) checkQueueURLs() error {
-	sendsPlaintextRemotely, err := CheckQueueURLs(a.options.Links, a.tlsFiles != nil)
+	sendsPlaintextRemotely, err := CheckQueueURLs(a.options.Links, a.files.tls != nil)
 	if sendsPlaintextRemotely && err == nil {
 		a.log.Warn("connections to queue nodes on other machines are not encrypted (allowed by EDGE_INSECURE)")
 	}

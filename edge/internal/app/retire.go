@@ -26,7 +26,7 @@ func (l *Listen) retirement() *serve.Retirement {
 // retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no
 // other edge has this one's workers.
 func (a *App) retireConns() {
-	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.adminServer} {
+	for _, s := range []*serve.Server{a.servers.public, a.servers.internal, a.servers.worker, a.servers.admin} {
 		s.RetireConns()
 	}
 }
@@ -39,7 +39,7 @@ func (d *Drain) callerTimeout() time.Duration { return max(d.Timeout, tcprelay.C
 func (a *App) closeStandingConns(ctx context.Context) {
 	deadline := time.Now().Add(a.options.Drain.callerTimeout() - tcprelay.CloseHandshakeTimeout)
 	for notify.Sleep(ctx, drainPollInterval) {
-		open := a.publicServer.OpenRequests() + a.internalServer.OpenRequests()
+		open := a.servers.public.OpenRequests() + a.servers.internal.OpenRequests()
 		a.functions.CloseStandingIf(func(standing int) bool { return standing >= open || time.Now().After(deadline) })
 	}
 }

@@ -40,8 +40,8 @@ func (a *App) newAPI() *httpapi.API {
 		Functions:              a.functions,
 		AccessRules:            options.AccessRules,
 		Cors:                   validate.NewCors(options.Access.CorsAllowOrigin),
-		CallerKeys:             a.callerKeys,
-		OperatorKeys:           a.operatorKeys,
+		CallerKeys:             a.files.callerKeys,
+		OperatorKeys:           a.files.operatorKeys,
 		RequestLimits:          options.Listen.requestLimits(),
 		MaxBodyBytes:           options.Sync.MaxBodyBytes,
 		MaxBodyBytesIsExplicit: options.Sync.maxBodyIsExplicit,
@@ -80,7 +80,7 @@ func (a *App) newSyncHandler() *call.Handler {
 		Forwarder:    a.forwarder,
 		UpgradeSlots: a.newSlots("upgraded connections", int64(a.options.Listen.MaxUpgradedConns)),
 		EnqueueAsync: a.api.HandlerFor(route.AsyncFunction),
-		WaitingPage:  a.waitingPage,
+		WaitingPage:  a.files.waitingPage,
 	}
 	if a.options.Sync.ShowOutput {
 		handler.Output = &call.OutputReader{Queue: a.queueClient}
@@ -118,7 +118,7 @@ func (a *App) registerRoutes(syncHandler *call.Handler, metricsHandler http.Hand
 	operatorapi.Register(a.api, operatorapi.Routes{
 		Queue:          a.queueClient,
 		Bus:            a.bus,
-		Edge:           a,
+		Edge:           a.clusterEdge,
 		MaxReplicas:    options.Async.MaxManualReplicas,
 		PublicListener: a.publicListener(),
 		Log:            a.log,
@@ -171,11 +171,10 @@ func (a *App) registerAsyncRoutes(uploader *async.Uploader, longPollSlots *quota
 // registerDataRoutes registers /data, and warns if every caller may use it.
 func (a *App) registerDataRoutes(uploader *async.Uploader, longPollSlots *quota.Pool) {
 	options := a.options
-	a.dataIsPublic = options.Data.isPublic(a.log)
 	if a.dataIsPublic {
 		a.log.Warn("data is public: every caller of the public listener may read and write /data, "+
 			"with a key if EDGE_API_KEYS_FILE is set; "+
-			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.callerKeys != nil)
+			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.files.callerKeys != nil)
 	}
 	dataapi.Register(a.api, dataapi.Routes{
 		IsPublic:      a.dataIsPublic,
@@ -195,13 +194,13 @@ func (a *App) registerDataRoutes(uploader *async.Uploader, longPollSlots *quota.
 func (a *App) newHome() *statusapi.Home {
 	home := &statusapi.Home{
 		Version:        obs.VersionLine("edge"),
-		HealthChecker:  a.healthChecker,
+		HealthChecker:  a.monitors.health,
 		Doctor:         a.newDoctor(),
 		PublishedPorts: published.Parse(a.options.Listen.PublishedPorts),
 		PublicListener: a.publicListener(),
 	}
 	if a.options.Listen.EnableDashboard {
-		home.Dashboard = &statusapi.Dashboard{Feed: a.dashboardFeed, Edge: a}
+		home.Dashboard = &statusapi.Dashboard{Feed: a.monitors.feed, Server: a.servers.internal}
 	}
 	return home
 }

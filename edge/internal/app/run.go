@@ -7,11 +7,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/heap"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
@@ -25,8 +23,8 @@ import (
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
 func (a *App) Run(ctx context.Context) error {
-	a.log.Info("edge running", "public", a.publicServer.Addr().String(), "internal", a.internalServer.Addr().String(),
-		"admin", a.adminServer.Addr().String())
+	a.log.Info("edge running", "public", a.servers.public.Addr().String(), "internal", a.servers.internal.Addr().String(),
+		"admin", a.servers.admin.Addr().String())
 	// The components outlive ctx, but only for the duration of the shutdown steps below, which all have
 	// timeouts.
 	lifetimeCtx, stopAll := context.WithCancel(context.WithoutCancel(ctx))
@@ -49,18 +47,14 @@ func (a *App) Run(ctx context.Context) error {
 			return err
 		})
 	}
-	departed := deadpeer.NewDeparted()
-	a.functions.OnDeparted = departed.Add
-	a.functions.OnReady = departed.Remove
-	backgroundTasks.Go(func() error { departed.Run(backgroundCtx, a.log); return nil })
-	defer a.subscribeAll()()
+	defer a.clusterEdge.Subscribe()()
 	a.startBackgroundTasks(backgroundCtx, backgroundTasks)
 	a.proxyResolver.AwaitFirstAnswers(ctx)
-	if a.workerServer.Addr() != nil {
-		goStopOnError(&servingTasks, func() error { return a.workerServer.Run(servingCtx, time.Second) })
+	if a.servers.worker.Addr() != nil {
+		goStopOnError(&servingTasks, func() error { return a.servers.worker.Run(servingCtx, time.Second) })
 	}
-	if a.peerServer.Addr() != nil {
-		goStopOnError(&deliveryTasks, func() error { return a.peerServer.Run(deliveringCtx, a.options.Drain.Timeout) })
+	if a.servers.peer.Addr() != nil {
+		goStopOnError(&deliveryTasks, func() error { return a.servers.peer.Run(deliveringCtx, a.options.Drain.Timeout) })
 	}
 	goStopOnError(&servingTasks, func() error { a.workerHub.Run(servingCtx); return nil })
 	reportingTasks.Go(func() error {
@@ -69,10 +63,11 @@ func (a *App) Run(ctx context.Context) error {
 	})
 	goStopOnError(&reportingTasks, func() error { a.loadReporter.Run(reportingCtx); return nil })
 	goStopOnError(&servingTasks, func() error { a.edgeRoster.Run(servingCtx); return nil })
-	goStopOnError(&servingTasks, func() error { a.dashboardFeed.Run(servingCtx); return nil })
+	goStopOnError(&servingTasks, func() error { a.monitors.feed.Run(servingCtx); return nil })
 	goStopOnError(&deliveryTasks, func() error { return a.asyncDeliverer.Run(deliveringCtx) })
-	goStopOnError(&servingTasks, func() error { return a.publicServer.Run(servingCtx, a.options.Drain.callerTimeout()) })
-	goStopOnError(&servingTasks, func() error { return a.internalServer.Run(servingCtx, a.options.Drain.callerTimeout()) })
+	callerTimeout := a.options.Drain.callerTimeout()
+	goStopOnError(&servingTasks, func() error { return a.servers.public.Run(servingCtx, callerTimeout) })
+	goStopOnError(&servingTasks, func() error { return a.servers.internal.Run(servingCtx, callerTimeout) })
 	closePorts := a.startPorts(lifetimeCtx, &servingTasks)
 
 	select {
@@ -117,22 +112,13 @@ func (a *App) startBackgroundTasks(ctx context.Context, tasks *errgroup.Group) {
 	tasks.Go(func() error { switcher.run(ctx); return nil })
 	tasks.Go(func() error { a.tuneHeap(ctx); return nil })
 	tasks.Go(func() error { a.waker.Run(ctx); return nil })
-	tasks.Go(func() error { a.healthChecker.Run(ctx); return nil })
-	tasks.Go(func() error { a.scrapeChecker.Run(ctx); return nil })
+	tasks.Go(func() error { a.monitors.health.Run(ctx); return nil })
+	tasks.Go(func() error { a.monitors.scrape.Run(ctx); return nil })
+	tasks.Go(func() error { a.departedReplicas.Run(ctx, a.log); return nil })
 	tasks.Go(func() error { deadpeer.Run(ctx, a.log); return nil })
-	if a.tlsFiles != nil {
-		tasks.Go(func() error { return a.tlsFiles.Run(ctx) })
-	}
-	if a.publicCert != nil {
-		tasks.Go(func() error { return a.publicCert.Run(ctx) })
-	}
+	a.files.startReloading(ctx, tasks)
 	if a.loadShedder != nil {
 		tasks.Go(func() error { return a.loadShedder.Run(ctx) })
-	}
-	for _, keys := range []*apikey.Keys{a.callerKeys, a.operatorKeys} {
-		if keys != nil {
-			tasks.Go(func() error { return keys.Run(ctx) })
-		}
 	}
 	tasks.Go(func() error { return a.serveAdmin(ctx) })
 	tasks.Go(func() error { a.proxyResolver.Run(ctx); return nil })
@@ -140,7 +126,7 @@ func (a *App) startBackgroundTasks(ctx context.Context, tasks *errgroup.Group) {
 
 // serveAdmin serves probes and metrics. Aborting such a request at shutdown loses nothing, so it is no failure.
 func (a *App) serveAdmin(ctx context.Context) error {
-	err := a.adminServer.Run(ctx, time.Second)
+	err := a.servers.admin.Run(ctx, time.Second)
 	if err != nil && a.isStopping.Load() {
 		a.log.Warn("drain incomplete", "err", err)
 		return nil
@@ -164,7 +150,7 @@ func (a *App) Close() {
 	a.queueClient.Close()
 	a.replicaPool.Close()
 	a.peerPool.Close()
-	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.peerServer, a.adminServer} {
+	for _, s := range a.servers.all() {
 		s.Close()
 	}
 	if err := a.tracer.Close(); err != nil {

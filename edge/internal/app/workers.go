@@ -100,11 +100,11 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		ReuseAfterRejection: true,
 		OnDial:              socket.WatchPeer,
 	}
-	if a.tlsFiles != nil {
-		serverOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge"))
-		poolOptions.TLS = a.tlsFiles.Client(tlsconf.Names("edge"))
+	if a.files.tls != nil {
+		serverOptions.TLS = a.files.tls.Server(tlsconf.Names("edge"))
+		poolOptions.TLS = a.files.tls.Client(tlsconf.Names("edge"))
 	}
-	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
+	a.servers.peer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
 	return &worker.Transport{Hub: a.workerHub, Replicas: a.replicaPool, Peers: a.peerPool, Token: peerToken}, nil
 }
 
@@ -120,13 +120,13 @@ func (a *App) listenForPeers(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading EDGE_PEER_ADDRESS: %w", err)
 	}
-	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.IsLoopbackAddr(address) {
+	if a.files.tls == nil && !a.options.Links.Insecure && !serve.IsLoopbackAddr(address) {
 		host = "127.0.0.1" // checkQueueURLs allows only a local queue in this case, so all edges are local too
 	}
-	err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port))
+	err = a.servers.peer.Listen(ctx, net.JoinHostPort(host, port))
 	if errors.Is(err, syscall.EADDRINUSE) {
 		a.log.Warn("the port of EDGE_PEER_ADDRESS is in use; listening on a free port instead", "address", address)
-		return a.peerServer.Listen(ctx, net.JoinHostPort(host, "0"))
+		return a.servers.peer.Listen(ctx, net.JoinHostPort(host, "0"))
 	}
 	return err
 }
@@ -137,10 +137,10 @@ func (a *App) advertisedPeerAddress(ctx context.Context) (string, error) {
 	if cached := a.advertisedAddr.Load(); cached != nil {
 		return *cached, nil
 	}
-	if a.peerServer.Addr() == nil {
+	if a.servers.peer.Addr() == nil {
 		return "", nil
 	}
-	addrPort, err := netip.ParseAddrPort(a.peerServer.Addr().String())
+	addrPort, err := netip.ParseAddrPort(a.servers.peer.Addr().String())
 	if err == nil && addrPort.Addr().IsUnspecified() {
 		var localAddr netip.Addr
 		localAddr, err = localAddressTowards(ctx, a.options.Links.QueueAPIURLs)

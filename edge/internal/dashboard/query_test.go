@@ -96,14 +96,9 @@ func (tier *edgeTier) startPeer(t *testing.T, id string, records []*wire.Functio
 	}
 	tier.peers = append(tier.peers, functions.All()[0])
 	reporter := &load.Reporter{
-		Tracker:          tracker,
-		Incarnation:      id,
-		Epoch:            functions.Epoch,
-		DrainingReplicas: func(string) []*wire.DrainReport { return nil },
-		Outcomes: func(name string, now time.Time) health.RecentCalls {
-			f, _ := functions.Get(name)
-			return f.Outcomes.Snapshot(now)
-		},
+		Tracker:     tracker,
+		Incarnation: id,
+		Functions:   functions,
 		Publish: func(m *wire.LoadReport) error {
 			if handle := tier.subscriber.Load(); handle != nil {
 				(*handle)(m)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/cluster"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -34,14 +35,6 @@ const (
 	maxReplies = 1024
 )
 
-// Edge is the edge that runs the checks. *app.App implements it.
-type Edge interface {
-	// ProcessStatus returns what this edge reports about itself.
-	ProcessStatus() *wire.ProcessStatus
-	// TableDigest returns the summary of this edge's function table, which names the leading scaler if one is known.
-	TableDigest() *wire.TableDigest
-}
-
 // HealthChecker finds health issues. *dashboard.HealthChecker implements it.
 type HealthChecker interface {
 	// IssuesFor returns the health issues that the dashboard shows, with remedies for a user of program.
@@ -50,7 +43,7 @@ type HealthChecker interface {
 
 // Doctor examines the installation that an edge belongs to. All fields but Projects are required.
 type Doctor struct {
-	Edge          Edge
+	Edge          *cluster.Edge
 	HealthChecker HealthChecker
 	Functions     *replica.Set
 	Queue         *queueclient.Client

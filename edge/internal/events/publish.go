@@ -27,7 +27,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Waker starts sleeping subscribers. *app.App implements it.
+// Waker starts sleeping subscribers. *wake.Waker implements it.
 type Waker interface {
 	// WakeAndWait wakes a function. It returns when a replica can be called, or with an error after timeout.
 	WakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error

@@ -3,9 +3,18 @@ package load
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+type noReplicas struct{}
+
+func (noReplicas) Epoch() uint64                                    { return 1 }
+func (noReplicas) ReplicaReport(string) ReplicaReport               { return ReplicaReport{} }
+func (noReplicas) HasDrainingOrRefusing(string) bool                { return false }
+func (noReplicas) RecentCalls(string, time.Time) health.RecentCalls { return health.RecentCalls{} }
 
 // Not parallel: allocations are counted.
 func TestReporterSkipsIdleFunctions(t *testing.T) {
@@ -16,8 +25,7 @@ func TestReporterSkipsIdleFunctions(t *testing.T) {
 	var reports []*wire.LoadReport
 	r := &Reporter{
 		Tracker:            tracker,
-		Epoch:              func() uint64 { return 1 },
-		DrainingReplicas:   func(string) []*wire.DrainReport { return nil },
+		Functions:          noReplicas{},
 		Publish:            func(m *wire.LoadReport) error { reports = append(reports, m); return nil },
 		lastReported:       map[string]*wire.FunctionLoad{},
 		reportedActivityAt: map[string]int64{},

@@ -33,7 +33,7 @@ func (r *Reporter) respondTo(q query) {
 			continue
 		}
 		_, isRequested := slices.BinarySearch(q.functions, f.name)
-		if isRequested || f.Pending() > 0 || (r.Outcomes != nil && r.Outcomes(f.name, now).MayBeFailing(now)) {
+		if isRequested || f.Pending() > 0 || r.Functions.RecentCalls(f.name, now).MayBeFailing(now) {
 			current, _ := r.readCounters(f)
 			functions = append(functions, current)
 		}

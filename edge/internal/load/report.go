@@ -26,6 +26,32 @@ const (
 // the next full one is up to 5 s away.
 const changeRepeatCount = 2
 
+// Functions is what the edge knows of functions besides their counters. *replica.Set implements it. Its methods return
+// zero values for an unknown name.
+type Functions interface {
+	// Epoch returns the function table's epoch, which increases whenever another scaler becomes the leader. A
+	// new epoch triggers an immediate full report, because the new leader waits for one.
+	Epoch() uint64
+	// ReplicaReport returns what the scalers must know of a function's replicas.
+	ReplicaReport(name string) ReplicaReport
+	// HasDrainingOrRefusing reports whether ReplicaReport would list such a replica. It is cheap enough to call for
+	// every idle function.
+	HasDrainingOrRefusing(name string) bool
+	// RecentCalls returns the outcomes of a function's most recent calls.
+	RecentCalls(name string, now time.Time) health.RecentCalls
+}
+
+// ReplicaReport is the state of one function's replicas, as this edge sees it.
+type ReplicaReport struct {
+	Draining    []*wire.DrainReport // each with its open calls, and the version of the record that marked it
+	Busy        []*wire.BusyReplica // have open calls, and are not draining
+	Refusing    []string            // are marked ready, but refuse every connection
+	BacklogFull []string            // have recently had a full accept backlog
+	Unreachable []string            // are marked ready, but have never accepted a connection
+	EndedCalls  uint64
+	FailedCalls uint64 // those of EndedCalls that failed
+}
+
 // Reporter publishes a Tracker's counts to the scalers. It reports a function immediately when it becomes
 // active or idle, unless its traffic is steady. It reports other changes every second, and all functions every 5 s in
 // a full report of numbered parts.
@@ -34,26 +60,8 @@ type Reporter struct {
 	EdgeName string
 	// Incarnation distinguishes this process from earlier ones with the same EdgeName.
 	Incarnation string
-	// Epoch returns the function table's epoch, which increases whenever another scaler becomes the leader. A
-	// new epoch triggers an immediate full report, because the new leader waits for one.
-	Epoch func() uint64
-	// DrainingReplicas returns a function's draining replicas, each with its open calls and the version of
-	// the function table record that marked it as draining.
-	DrainingReplicas func(function string) []*wire.DrainReport
-	// BusyReplicas returns the replicas that have open calls and are not draining. This and the following
-	// callbacks, except Publish, may be nil.
-	BusyReplicas func(function string) []*wire.BusyReplica
-	// RefusingReplicas returns the replicas that are marked ready but refuse every connection.
-	RefusingReplicas func(function string) []string
-	// BacklogFullReplicas returns the replicas whose accept backlog has recently been full.
-	BacklogFullReplicas func(function string) []string
-	// UnreachableReplicas returns the ready replicas that have never accepted a connection.
-	UnreachableReplicas func(function string) []string
-	// CallTotals returns how many calls of a function have ended, and how many of those failed.
-	CallTotals func(function string) (total, failed uint64)
-	// Outcomes returns the outcomes of a function's most recent calls.
-	Outcomes func(function string, now time.Time) health.RecentCalls
-	// Listeners returns the state of the functions' ports, which every full report includes.
+	Functions   Functions
+	// Listeners returns the state of the functions' ports, which every full report includes. It may be nil.
 	Listeners func() *wire.Listeners
 	// Publish sends a report on the bus. Repeats and full reports make up for lost ones.
 	Publish func(*wire.LoadReport) error
@@ -114,7 +122,7 @@ func (t *Tracker) RequestFullReport() {
 // considers only those marked by Function.MarkChanged.
 func (r *Reporter) reportChanges(markedOnly bool) {
 	r.Tracker.updateWindows()
-	if r.Tracker.fullReportDue.Swap(false) || r.Epoch() != r.reportedEpoch {
+	if r.Tracker.fullReportDue.Swap(false) || r.Functions.Epoch() != r.reportedEpoch {
 		r.reportAll()
 		return
 	}
@@ -171,9 +179,8 @@ func (r *Reporter) recordReported(f *Function, report *wire.FunctionLoad, lastAc
 // functions most of the time.
 func (r *Reporter) isKnownIdle(f *Function) bool {
 	lastActivityAt, lastReport := f.lastActivityAt.Load(), r.lastReported[f.name]
-	if f.activeCount.Load() != 0 || f.connections.Load() != 0 || len(r.DrainingReplicas(f.name)) > 0 ||
-		lastActivityAt != r.reportedActivityAt[f.name] ||
-		len(r.refusingReplicas(f)) > 0 {
+	if f.activeCount.Load() != 0 || f.connections.Load() != 0 || lastActivityAt != r.reportedActivityAt[f.name] ||
+		r.Functions.HasDrainingOrRefusing(f.name) {
 		return false
 	}
 	return lastReport == nil || !hasActivity(lastReport)
@@ -181,7 +188,7 @@ func (r *Reporter) isKnownIdle(f *Function) bool {
 
 // reportAll publishes a full report of all functions that have, or have had, activity.
 func (r *Reporter) reportAll() {
-	r.reportedEpoch = r.Epoch()
+	r.reportedEpoch = r.Functions.Epoch()
 	functions := []*wire.FunctionLoad{}
 	clear(r.lastReported)
 	clear(r.reportedActivityAt)
@@ -207,7 +214,17 @@ func (r *Reporter) reportAll() {
 // measurement is included in the next report.
 func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
 	lastActivityAt = f.lastActivityAt.Load()
-	report = &wire.FunctionLoad{Function: f.name, Draining: r.DrainingReplicas(f.name), Refusing: r.refusingReplicas(f)}
+	replicas := r.Functions.ReplicaReport(f.name)
+	report = &wire.FunctionLoad{
+		Function:    f.name,
+		Draining:    replicas.Draining,
+		Busy:        replicas.Busy,
+		Refusing:    replicas.Refusing,
+		Full:        replicas.BacklogFull,
+		Unreachable: replicas.Unreachable,
+		Ended:       replicas.EndedCalls,
+		Failed:      replicas.FailedCalls,
+	}
 	report.InFlight, report.Streams = clampCount(f.syncCalls.Load()), clampCount(f.streams.Load())
 	// On the wire, requests that are waiting for a replica are called "parked".
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
@@ -219,23 +236,9 @@ func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastAct
 	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
 	report.Work = encodeWorkCount(&f.deliveryBusyTime, f.tracker)
 	report.ReadAtUs = f.tracker.nowMicros()
-	if r.BusyReplicas != nil {
-		report.Busy = r.BusyReplicas(f.name)
-	}
-	if r.BacklogFullReplicas != nil {
-		// Full lists the replicas whose accept backlog is full.
-		report.Full = r.BacklogFullReplicas(f.name)
-	}
-	if r.UnreachableReplicas != nil {
-		report.Unreachable = r.UnreachableReplicas(f.name)
-	}
-	if r.CallTotals != nil {
-		report.Ended, report.Failed = r.CallTotals(f.name)
-	}
-	if r.Outcomes != nil {
-		now := time.Now()
-		report.Outcomes, report.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.PendingSince(), now)
-	}
+	now := time.Now()
+	report.Outcomes = encodeOutcomes(r.Functions.RecentCalls(f.name, now), now)
+	report.ParkedStillMs = ageMs(f.PendingSince(), now)
 	if lastActivityAt != 0 {
 		// ActiveBefore says that the function has been called, and AgeMs how long ago its last call ended.
 		report.ActiveBefore, report.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-lastActivityAt))/uint64(time.Millisecond)
@@ -251,13 +254,6 @@ func encodeWorkCount(busy *busyTime, t *Tracker) *wire.WorkCount {
 		return nil
 	}
 	return &wire.WorkCount{Begun: startedCalls, BusyUs: busy.readTotalMicros(t.nowMicros)}
-}
-
-func (r *Reporter) refusingReplicas(f *Function) []string {
-	if r.RefusingReplicas == nil {
-		return nil
-	}
-	return r.RefusingReplicas(f.name)
 }
 
 // hasActivity reports whether the report shows open calls, or replicas that are draining or failing.

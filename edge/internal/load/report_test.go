@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -45,6 +46,18 @@ type reporterFixture struct {
 	draining map[string][]*wire.DrainReport
 }
 
+func (fx *reporterFixture) Epoch() uint64 { return fx.epoch }
+
+func (fx *reporterFixture) ReplicaReport(name string) load.ReplicaReport {
+	return load.ReplicaReport{Draining: fx.draining[name]}
+}
+
+func (fx *reporterFixture) HasDrainingOrRefusing(name string) bool { return len(fx.draining[name]) > 0 }
+
+func (*reporterFixture) RecentCalls(string, time.Time) health.RecentCalls {
+	return health.RecentCalls{}
+}
+
 // startReporter starts a Reporter and consumes its initial full report. It must be called in a synctest
 // bubble.
 func startReporter(t *testing.T) *reporterFixture {
@@ -55,12 +68,11 @@ func startReporter(t *testing.T) *reporterFixture {
 		draining: map[string][]*wire.DrainReport{},
 	}
 	r := &load.Reporter{
-		Tracker:          fx.tracker,
-		EdgeName:         "edge-0",
-		Incarnation:      "i",
-		Epoch:            func() uint64 { return fx.epoch },
-		DrainingReplicas: func(f string) []*wire.DrainReport { return fx.draining[f] },
-		Publish:          fx.bus.publish,
+		Tracker:     fx.tracker,
+		EdgeName:    "edge-0",
+		Incarnation: "i",
+		Functions:   fx,
+		Publish:     fx.bus.publish,
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})

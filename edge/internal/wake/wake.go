@@ -146,6 +146,18 @@ func (w *Waker) Acquire(
 	return w.acquire(ctx, f, waitRequest{caller: caller}, timeout)
 }
 
+// WakeAndWait wakes a function and waits until one of its replicas can be called.
+func (w *Waker) WakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error {
+	// The zero quota.Caller means that no per-caller limit applies to the wait.
+	lease, _, err := w.Acquire(ctx, f, quota.Caller{}, timeout)
+	if err != nil {
+		return err
+	}
+	// The lease only proves that a replica is available, so release it at once.
+	lease.End()
+	return nil
+}
+
 // AcquireDespiteCrashLoop is like Acquire, but keeps waiting while the function is in a crash loop. It is for
 // callers that have asked for a specific timeout.
 func (w *Waker) AcquireDespiteCrashLoop(

@@ -16,7 +16,7 @@ import (
 // other caller it writes nothing and returns false. The redirect grants no permission, because the internal
 // listener authorizes each request itself.
 func (h *Home) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) bool {
-	internalAddr, ok := h.Dashboard.Edge.InternalAddr().(*net.TCPAddr)
+	internalAddr, ok := h.Dashboard.Server.Addr().(*net.TCPAddr)
 	if !ok || info.Caller.ViaTrustedProxy {
 		return false
 	}

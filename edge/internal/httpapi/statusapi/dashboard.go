@@ -23,16 +23,16 @@ type Feed interface {
 	Subscribe(ctx context.Context, write func([]byte) error) error
 }
 
-// Edge is the edge that serves the dashboard. *app.App implements it.
-type Edge interface {
-	// InternalAddr returns the address of the internal listener, which serves the dashboard.
-	InternalAddr() net.Addr
+// Server is the part of *serve.Server that a Dashboard uses.
+type Server interface {
+	// Addr returns the address on which the server listens.
+	Addr() net.Addr
 }
 
 // Dashboard serves the dashboard's static files and its stream of updates.
 type Dashboard struct {
-	Feed Feed
-	Edge Edge
+	Feed   Feed
+	Server Server // of the internal listener, which serves the dashboard
 }
 
 // register adds the event stream at /live and the static files at /front. The dashboard itself is

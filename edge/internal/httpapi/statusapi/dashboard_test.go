@@ -24,13 +24,13 @@ func newDashboardFixture(t *testing.T) *dashboardFixture {
 	fx := apitest.NewFixture(t)
 	home := &statusapi.Home{
 		Version:   "edge 1.2.3",
-		Dashboard: &statusapi.Dashboard{Feed: fakeDashboard{}, Edge: fakeDashboard{}},
+		Dashboard: &statusapi.Dashboard{Feed: fakeDashboard{}, Server: fakeDashboard{}},
 	}
 	statusapi.RegisterHome(fx.API, home)
 	return &dashboardFixture{fx, home}
 }
 
-// fakeDashboard is the feed and the edge of a dashboard.
+// fakeDashboard is the feed and the server of a dashboard.
 type fakeDashboard struct{}
 
 func (fakeDashboard) Subscribe(_ context.Context, write func([]byte) error) error {
@@ -40,7 +40,7 @@ func (fakeDashboard) Subscribe(_ context.Context, write func([]byte) error) erro
 	return write([]byte("event: ping\n\n"))
 }
 
-func (fakeDashboard) InternalAddr() net.Addr {
+func (fakeDashboard) Addr() net.Addr {
 	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5001}
 }
 

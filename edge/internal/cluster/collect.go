@@ -1,4 +1,4 @@
-package app
+package cluster
 
 import (
 	"context"
@@ -15,9 +15,9 @@ const clientsTimeout = 500 * time.Millisecond
 
 // statusReply is this edge's reply to a request for its status. If function is not empty, it also lists the clients
 // that hold connections to that function.
-func (a *App) statusReply(function string) *wire.Attempts {
-	reply := &wire.Attempts{Status: a.ProcessStatus()}
-	if f, ok := a.functions.Get(function); ok {
+func (e *Edge) statusReply(function string) *wire.Attempts {
+	reply := &wire.Attempts{Status: e.ProcessStatus()}
+	if f, ok := e.Functions.Get(function); ok {
 		reply.Holders = f.Holders()
 	}
 	return reply
@@ -25,12 +25,12 @@ func (a *App) statusReply(function string) *wire.Attempts {
 
 // CollectClients returns the wakers of all functions and the holders of connections to one function, as far as the
 // edges respond in time.
-func (a *App) CollectClients(ctx context.Context, function string) (wakers, holders []*wire.Client) {
-	own := a.statusReply(function)
+func (e *Edge) CollectClients(ctx context.Context, function string) (wakers, holders []*wire.Client) {
+	own := e.statusReply(function)
 	wakers = own.GetStatus().GetWakers()
 	holders = own.GetHolders()
-	request := &wire.AttemptsAsk{Edge: a.options.Name, Function: function, WithStatus: true}
-	responses, _ := a.queryKnownEdges(ctx, wire.SubjectAttempts, request, clientsTimeout) // a partial list is useful too
+	request := &wire.AttemptsAsk{Edge: e.Name, Function: function, WithStatus: true}
+	responses, _ := e.queryKnownEdges(ctx, wire.SubjectAttempts, request, clientsTimeout) // a partial list is useful too
 	for _, response := range responses {
 		var reply wire.Attempts
 		if proto.Unmarshal(response, &reply) == nil {
@@ -43,40 +43,40 @@ func (a *App) CollectClients(ctx context.Context, function string) (wakers, hold
 
 // CollectAttempts returns the recent delivery attempts of all edges that match query. If it returns an error, the list
 // is incomplete.
-func (a *App) CollectAttempts(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-	return a.recentAttempts.FindOnAllEdges(ctx, query, a.queryOtherEdges)
+func (e *Edge) CollectAttempts(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
+	return e.RecentAttempts.FindOnAllEdges(ctx, query, e.queryOtherEdges)
 }
 
 // CollectRequestLines returns, by call ID, an attempt with the method and path of each call that an edge still knows.
-func (a *App) CollectRequestLines(ctx context.Context, calls [][]byte) map[string]*wire.Attempt {
-	return a.recentAttempts.FindRequestLines(ctx, calls, a.queryKnownEdges)
+func (e *Edge) CollectRequestLines(ctx context.Context, calls [][]byte) map[string]*wire.Attempt {
+	return e.RecentAttempts.FindRequestLines(ctx, calls, e.queryKnownEdges)
 }
 
 // FlushStats returns once all edges and the leading scaler have submitted their latest statistics, or after a timeout.
-func (a *App) FlushStats(ctx context.Context) {
-	statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // +2 for this edge and the leading scaler
+func (e *Edge) FlushStats(ctx context.Context) {
+	statsreport.FlushAll(ctx, e.Bus, len(e.Roster.Peers())+2) // +2 for this edge and the leading scaler
 }
 
 // queryOtherEdges sends a request on the bus and collects the replies of the other edges, if there are any.
-func (a *App) queryOtherEdges(
+func (e *Edge) queryOtherEdges(
 	ctx context.Context, subject string, m proto.Message, timeout time.Duration,
 ) ([][]byte, error) {
-	if len(a.edgeRoster.Peers()) == 0 {
+	if len(e.Roster.Peers()) == 0 {
 		return nil, nil
 	}
-	return a.bus.RequestMany(ctx, subject, m, timeout)
+	return e.Bus.RequestMany(ctx, subject, m, timeout)
 }
 
 // queryKnownEdges is like queryOtherEdges, but returns as soon as there is a response for each edge in the roster.
-func (a *App) queryKnownEdges(
+func (e *Edge) queryKnownEdges(
 	ctx context.Context, subject string, m proto.Message, timeout time.Duration,
 ) (responses [][]byte, err error) {
-	peerCount := len(a.edgeRoster.Peers())
+	peerCount := len(e.Roster.Peers())
 	if peerCount == 0 {
 		return nil, nil
 	}
 	received := make(chan []byte, peerCount)
-	unsubscribe, err := a.bus.RequestStream(subject, m, func(response []byte, _ error) {
+	unsubscribe, err := e.Bus.RequestStream(subject, m, func(response []byte, _ error) {
 		select {
 		case received <- response:
 		default:

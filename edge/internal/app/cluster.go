@@ -1,0 +1,42 @@
+package app
+
+import (
+	"github.com/slimfaas/slimfaas/edge/internal/cluster"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func (a *App) newClusterEdge() *cluster.Edge {
+	return &cluster.Edge{
+		Name:           a.options.Name,
+		Bus:            a.bus,
+		Roster:         a.edgeRoster,
+		TableFollower:  a.tableFollower,
+		Functions:      a.functions,
+		LoadTracker:    a.loadTracker,
+		RecentAttempts: a.recentAttempts,
+		EventPublisher: a.eventPublisher,
+		Status: cluster.StatusSources{
+			Access:        a.accessSettings(),
+			TLSFiles:      a.files.tls,
+			PublicCert:    a.files.publicCert,
+			ProxyResolver: a.proxyResolver,
+			API:           a.api,
+		},
+		Log: a.log,
+	}
+}
+
+// accessSettings returns the settings from which `slimfaas doctor` tells who can reach this edge.
+func (a *App) accessSettings() *wire.AccessSettings {
+	options := a.options
+	workerAddress := options.webSocketAddress()
+	return &wire.AccessSettings{
+		LoopbackOnly: serve.IsLoopbackAddr(options.Listen.PublicAddress) &&
+			(workerAddress == "" || serve.IsLoopbackAddr(workerAddress)),
+		HasApiKeys:        a.files.callerKeys != nil,
+		PublicData:        a.dataIsPublic,
+		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
+		HasTrustedProxies: len(options.AccessRules.TrustedProxies)+len(options.ProxyNames) > 0,
+	}
+}

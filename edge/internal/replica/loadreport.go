@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+)
+
+// ReplicaReport implements load.Functions.
+func (s *Set) ReplicaReport(name string) load.ReplicaReport {
+	f, ok := s.Get(name)
+	if !ok {
+		return load.ReplicaReport{}
+	}
+	report := load.ReplicaReport{
+		Draining:    f.DrainingReplicas(),
+		Busy:        f.BusyReplicas(),
+		Refusing:    f.RefusingReplicas(),
+		BacklogFull: f.ReplicasWithRecentDialTimeouts(),
+		Unreachable: f.UnreachableReplicas(),
+	}
+	report.EndedCalls, report.FailedCalls = f.Calls.Totals()
+	return report
+}
+
+// HasDrainingOrRefusing implements load.Functions.
+func (s *Set) HasDrainingOrRefusing(name string) bool {
+	f, ok := s.Get(name)
+	return ok && (len(f.DrainingReplicas()) > 0 || len(f.RefusingReplicas()) > 0)
+}
+
+// RecentCalls implements load.Functions.
+func (s *Set) RecentCalls(name string, now time.Time) health.RecentCalls {
+	f, ok := s.Get(name)
+	if !ok {
+		return health.RecentCalls{}
+	}
+	return f.Outcomes.Snapshot(now)
+}
