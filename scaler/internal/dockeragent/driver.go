@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -385,16 +386,7 @@ func (d *Driver) executeAction(
 
 // primaryContainer returns the first of the user's containers, whose labels configure the function, or nil.
 func (w *workload) primaryContainer() *containerInfo {
-	var primary *containerInfo
-	for _, info := range w.containers {
-		if info.state.IsClone || info.state.Status == plan.Removing {
-			continue
-		}
-		if primary == nil || info.state.IsBetterPrimary(&primary.state) {
-			primary = info
-		}
-	}
-	return primary
+	return plan.Primary(maps.Values(w.containers), func(info *containerInfo) *plan.Container { return &info.state })
 }
 
 // annotations returns the SlimFaas/ labels of the primary container, which serve as the function's annotations.

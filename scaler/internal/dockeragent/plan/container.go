@@ -9,7 +9,10 @@
 // additional replicas. The package is pure: it does no I/O, and callers pass in the time.
 package plan
 
-import "time"
+import (
+	"iter"
+	"time"
+)
 
 // Status is a container's state as the engine reports it.
 type Status int
@@ -66,8 +69,23 @@ type Container struct {
 	NeedsGracePeriod bool
 }
 
-// IsBetterPrimary reports whether c rather than other should configure the function, and be copied for its clones.
-func (c *Container) IsBetterPrimary(other *Container) bool {
+// Primary returns the container whose labels configure a function, and which its clones copy. It returns nil if none of
+// the user's containers is left.
+func Primary[T any](containers iter.Seq[*T], stateOf func(*T) *Container) *T {
+	var primary *T
+	for candidate := range containers {
+		state := stateOf(candidate)
+		if state.isOriginal() && (primary == nil || state.isBetterPrimary(stateOf(primary))) {
+			primary = candidate
+		}
+	}
+	return primary
+}
+
+// isOriginal reports whether c is one of the user's containers, and is not being removed.
+func (c *Container) isOriginal() bool { return !c.IsClone && c.Status != Removing }
+
+func (c *Container) isBetterPrimary(other *Container) bool {
 	if c.IsBeingRecreated != other.IsBeingRecreated {
 		return !c.IsBeingRecreated
 	}

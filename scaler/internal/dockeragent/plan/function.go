@@ -174,7 +174,7 @@ func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCau
 
 // originals returns the user's containers in order, except those that are being removed.
 func (f *Function) originals() []*trackedContainer {
-	return f.sortedContainers(func(ctr *trackedContainer) bool { return !ctr.IsClone && ctr.Status != Removing })
+	return f.sortedContainers((*trackedContainer).isOriginal)
 }
 
 // successorOf returns the container that takes ctr's place. While Compose is recreating ctr, that is the one with the

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -53,12 +54,7 @@ func (f *Function) SetHold(id string, hold Hold) {
 
 // cloneHold returns the hold of the original that new clones would copy. They must not run its version before it may.
 func (f *Function) cloneHold() Hold {
-	var primary *trackedContainer
-	for _, ctr := range f.originals() {
-		if primary == nil || ctr.IsBetterPrimary(&primary.Container) {
-			primary = ctr
-		}
-	}
+	primary := Primary(slices.Values(f.originals()), func(ctr *trackedContainer) *Container { return &ctr.Container })
 	if primary == nil {
 		return Hold{}
 	}
