@@ -56,11 +56,14 @@ func TestCompareHistories(t *testing.T) {
 		n := &Node{Name: "a", State: Admitted}
 		n.SetMembers([]Server{{"a", true}, {"b", true}, {"c", true}})
 		differ, err := n.CompareHistories("b", c.own, c.peer, true)
-		if differ != c.differ || (err != nil) != c.stops {
-			t.Errorf("%s: got %t and %v, want %t and stopping: %t", name, differ, err, c.differ, c.stops)
+		if differ != c.differ {
+			t.Errorf("%s: histories differ = %t, want %t", name, differ, c.differ)
+		}
+		if (err != nil) != c.stops {
+			t.Errorf("%s: CompareHistories() error = %v, want an error: %t", name, err, c.stops)
 		}
 		if err := n.CheckIncoming(VoteRequest, "b", DiskHealth{}); errors.Is(err, ErrHistoriesDiffer) != c.differ {
-			t.Errorf("%s: a vote request gets %v", name, err)
+			t.Errorf("%s: CheckIncoming(VoteRequest) = %v, want ErrHistoriesDiffer: %t", name, err, c.differ)
 		}
 	}
 }
@@ -73,7 +76,13 @@ func TestRestorePointOutlivesElectionsAndSnapshots(t *testing.T) {
 	}
 	follower := History{Spans: []Span{leader.LastSpan()}, Committed: 109}
 	follower.Backfill(leader)
-	if len(leader.Spans) != maxSpans || !leader.Spans[0].IsRestorePoint || !slices.Equal(follower.Spans, leader.Spans) {
-		t.Errorf("the leader has %v, and the follower %v", leader, follower)
+	if len(leader.Spans) != maxSpans {
+		t.Fatalf("the leader has %d spans, want %d", len(leader.Spans), maxSpans)
+	}
+	if !leader.Spans[0].IsRestorePoint {
+		t.Errorf("the leader's first span = %+v, want the restore point", leader.Spans[0])
+	}
+	if !slices.Equal(follower.Spans, leader.Spans) {
+		t.Errorf("the follower's spans = %v, want the leader's %v", follower.Spans, leader.Spans)
 	}
 }

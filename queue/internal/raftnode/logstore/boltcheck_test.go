@@ -23,10 +23,10 @@ func TestDamageDoesNotDiscardTheVote(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := errors.Join(NewOfflineLog(log).SetUint64([]byte("CurrentTerm"), 2), log.Close()); !errors.Is(err, ErrDamaged) {
-			t.Errorf("writing after damage to %q: %v", text, err)
+			t.Errorf("writing after damage to %q: error = %v, want %v", text, err, ErrDamaged)
 		}
 		if _, err := OpenDiskLog(dir, LogSegments); !errors.Is(err, ErrDamaged) {
-			t.Errorf("opening after damage to %q: %v", text, err)
+			t.Errorf("opening after damage to %q: error = %v, want %v", text, err, ErrDamaged)
 		}
 	}
 }

@@ -31,9 +31,15 @@ func TestCachedLogKeepsNewestEntriesWithinLimits(t *testing.T) {
 		}
 		for index := uint64(count); index > 0; index-- {
 			var got raft.Log
-			err := cache.GetLog(index, &got)
-			if err != nil || got.Index != index || !bytes.Equal(got.Data, data) {
-				t.Fatalf("entry %d was read as entry %d with %d bytes: %v", index, got.Index, len(got.Data), err)
+			if err := cache.GetLog(index, &got); err != nil {
+				t.Fatalf("GetLog(%d) failed: %v", index, err)
+			}
+			if got.Index != index {
+				t.Fatalf("GetLog() returned entry %d, want %d", got.Index, index)
+			}
+			if !bytes.Equal(got.Data, data) {
+				t.Fatalf("data of entry %d = %.20q (%d bytes), want %.20q (%d bytes)",
+					index, got.Data, len(got.Data), data, len(data))
 			}
 			if wantReads := max(0, count-int(index)+1-wantCached); store.reads != wantReads {
 				t.Fatalf("entries of %d bytes: %d cache misses down to entry %d, want %d", size, store.reads, index, wantReads)
@@ -43,7 +49,7 @@ func TestCachedLogKeepsNewestEntriesWithinLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := cache.GetLog(count, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
-			t.Errorf("reading a deleted entry: %v", err)
+			t.Errorf("GetLog() of a deleted entry = %v, want %v", err, raft.ErrLogNotFound)
 		}
 	}
 }

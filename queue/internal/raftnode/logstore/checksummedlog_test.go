@@ -26,8 +26,11 @@ func TestWhichWriteErrorsAreFatal(t *testing.T) {
 	} {
 		var fatalErr error
 		log := &ChecksummedLog{failNode: func(err error) { fatalErr = err }}
-		if got := log.checkWriteError(c.err); !errors.Is(got, c.err) || (fatalErr != nil) != c.wantFatal {
-			t.Errorf("%v: returned %v, fatal error %v", c.err, got, fatalErr)
+		if got := log.checkWriteError(c.err); !errors.Is(got, c.err) {
+			t.Errorf("checkWriteError() = %v, want %v", got, c.err)
+		}
+		if (fatalErr != nil) != c.wantFatal {
+			t.Errorf("fatal error after checkWriteError(%v) = %v, want one: %t", c.err, fatalErr, c.wantFatal)
 		}
 	}
 }
@@ -60,25 +63,40 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	if err := segments.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || dataDisk.BallastBytes() == 0 {
-		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, dataDisk.BallastBytes())
+	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("ordinary append on a full disk = %v, want %v", err, syscall.ENOSPC)
+	}
+	if dataDisk.BallastBytes() == 0 {
+		t.Fatal("an ordinary append deleted the ballast, want it kept")
 	}
 	if err := log.DeleteRange(5, 9); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(5, 6)); err != nil || dataDisk.BallastBytes() != 0 || fatalErr != nil {
-		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, dataDisk.BallastBytes(), fatalErr)
+	if err := log.StoreLogs(makeEntries(5, 6)); err != nil {
+		t.Fatalf("append after truncation failed: %v", err)
+	}
+	if got := dataDisk.BallastBytes(); got != 0 {
+		t.Fatalf("append after truncation left %d bytes of ballast, want 0", got)
+	}
+	if fatalErr != nil {
+		t.Fatalf("append after truncation: fatal error = %v, want none", fatalErr)
 	}
 	// Without ballast the append fails, and only a restart corrects Raft's cached last entry.
 	log.file = fullDiskFile{segments, func() bool { return true }, diskFullErr}
-	if err := errors.Join(log.StoreLogs(makeEntries(7, 7)), fatalErr); !errors.Is(err, syscall.ENOSPC) || fatalErr != nil {
-		t.Fatalf("ordinary append: %v, fatal error %v", err, fatalErr)
+	if err := log.StoreLogs(makeEntries(7, 7)); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("ordinary append without ballast = %v, want %v", err, syscall.ENOSPC)
+	}
+	if fatalErr != nil {
+		t.Fatalf("ordinary append without ballast: fatal error = %v, want none", fatalErr)
 	}
 	if err := log.DeleteRange(6, 6); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(6, 6)); err == nil || fatalErr == nil {
-		t.Errorf("append after truncation without ballast: %v, fatal error %v", err, fatalErr)
+	if err := log.StoreLogs(makeEntries(6, 6)); err == nil {
+		t.Error("append after truncation without ballast succeeded, want an error")
+	}
+	if fatalErr == nil {
+		t.Error("append after truncation without ballast left the node running, want a fatal error")
 	}
 }
 
@@ -110,13 +128,27 @@ func TestVerifyRemovesLogOlderThanSnapshot(t *testing.T) {
 		return &SnapshotStore{latest: &raft.SnapshotMeta{ID: "s", Index: index, Term: 7}}
 	}
 	// Verify returns the index and term of the last entry, or of the snapshot if that is newer.
-	if last, _, err := log.Verify(snapshot(10)); err != nil || last != 10 || len(verifyAndListIndexes(t, diskLog)) != 10 {
-		t.Fatalf("with a snapshot at its end, the log ends at %d (%v)", last, err)
+	last, _, err := log.Verify(snapshot(10))
+	if err != nil {
+		t.Fatalf("Verify() with a snapshot at the log's end failed: %v", err)
 	}
-	if last, term, err := log.Verify(snapshot(100)); err != nil || last != 100 || term != 7 {
-		t.Fatalf("ends at %d in term %d, %v", last, term, err)
+	if last != 10 {
+		t.Fatalf("last index with a snapshot at the log's end = %d, want 10", last)
+	}
+	if got := verifyAndListIndexes(t, diskLog); len(got) != 10 {
+		t.Fatalf("indexes with a snapshot at the log's end = %v, want all 10", got)
+	}
+	last, term, err := log.Verify(snapshot(100))
+	if err != nil {
+		t.Fatalf("Verify() with a newer snapshot failed: %v", err)
+	}
+	if last != 100 {
+		t.Fatalf("last index with a newer snapshot = %d, want 100", last)
+	}
+	if term != 7 {
+		t.Fatalf("last term with a newer snapshot = %d, want 7", term)
 	}
 	if err := log.StoreLogs(makeEntries(101, 102)); err != nil {
-		t.Errorf("appending after the snapshot: %v", err)
+		t.Errorf("append after the snapshot failed: %v", err)
 	}
 }

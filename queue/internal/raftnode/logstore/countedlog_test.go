@@ -16,7 +16,19 @@ func TestEveryAppendIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := log.Stats()
-	if s.Appends != 2 || s.Fsyncs != 4 || s.Entries != 3 || s.Bytes != 6 || s.AppendDuration <= 0 {
-		t.Errorf("stats %+v", s)
+	if s.Appends != 2 {
+		t.Errorf("Appends = %d, want 2", s.Appends)
+	}
+	if s.Fsyncs != 4 {
+		t.Errorf("Fsyncs = %d, want 4", s.Fsyncs)
+	}
+	if s.Entries != 3 {
+		t.Errorf("Entries = %d, want 3", s.Entries)
+	}
+	if s.Bytes != 6 {
+		t.Errorf("Bytes = %d, want 6", s.Bytes)
+	}
+	if s.AppendDuration <= 0 {
+		t.Errorf("AppendDuration = %v, want more than 0", s.AppendDuration)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -37,8 +38,14 @@ func verifyAndListIndexes(t *testing.T, s raft.LogStore) (indexes []uint64) {
 	}
 	for i := first; i != 0 && i <= last; i++ {
 		var l raft.Log
-		if err := s.GetLog(i, &l); err != nil || l.Index != i || string(l.Data) != string(rune('a'+i)) {
-			t.Fatalf("GetLog(%d) = %+v, %v, want that index and the data %q", i, l, err, string(rune('a'+i)))
+		if err := s.GetLog(i, &l); err != nil {
+			t.Fatalf("GetLog(%d) failed: %v", i, err)
+		}
+		if l.Index != i {
+			t.Fatalf("GetLog() returned entry %d, want %d", l.Index, i)
+		}
+		if want := string(rune('a' + i)); string(l.Data) != want {
+			t.Fatalf("data of entry %d = %q, want %q", i, l.Data, want)
 		}
 		indexes = append(indexes, i)
 	}
@@ -73,8 +80,8 @@ func TestEntryRoundTrip(t *testing.T) {
 	if err := d.GetLog(5, &got); err != nil {
 		t.Fatal(err)
 	}
-	if got.Index != want.Index || got.Term != want.Term || got.Type != want.Type || string(got.Data) != "data" ||
-		string(got.Extensions) != "more" || !got.AppendedAt.Equal(want.AppendedAt) {
+	got.AppendedAt, want.AppendedAt = got.AppendedAt.UTC(), want.AppendedAt.UTC() // the time zone does not matter
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("GetLog(5) = %+v, want %+v", got, want)
 	}
 	if err := d.GetLog(6, &got); !errors.Is(err, raft.ErrLogNotFound) {
@@ -90,7 +97,7 @@ func TestEntriesAreDeletedAtTheEndsOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := d.DeleteRange(3, 4); err == nil {
-		t.Error("entries in the middle were deleted")
+		t.Error("DeleteRange() in the middle of the log succeeded, want an error")
 	}
 	// Delete from the front, from the back, and beyond the last entry (which does nothing).
 	for _, r := range [][2]uint64{{1, 2}, {8, 9}, {20, 30}} {
@@ -112,21 +119,25 @@ func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	migratedLog := openTestLog(t, dir, LogSegments)
-	if got := verifyAndListIndexes(t, migratedLog); len(got) != 10 || got[0] != 3 {
-		t.Errorf("indexes in the migrated log = %v, want 10, beginning at 3", got)
+	if got := verifyAndListIndexes(t, migratedLog); !slices.Equal(got, []uint64{3, 4, 5, 6, 7, 8, 9, 10, 11, 12}) {
+		t.Errorf("indexes in the migrated log = %v, want 3 to 12", got)
 	}
-	if term, err := NewOfflineLog(migratedLog).GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
-		t.Errorf("CurrentTerm after the migration = %d, %v, want 4", term, err)
+	if term, err := NewOfflineLog(migratedLog).GetUint64([]byte("CurrentTerm")); err != nil {
+		t.Errorf("reading CurrentTerm after the migration failed: %v", err)
+	} else if term != 4 {
+		t.Errorf("CurrentTerm after the migration = %d, want 4", term)
 	}
-	if firstInBolt, err := migratedLog.bolt.FirstIndex(); err != nil || firstInBolt != 0 {
-		t.Errorf("raft.db still has entry %d (%v)", firstInBolt, err)
+	if firstInBolt, err := migratedLog.bolt.FirstIndex(); err != nil {
+		t.Errorf("FirstIndex() of raft.db after the migration failed: %v", err)
+	} else if firstInBolt != 0 {
+		t.Errorf("raft.db has entry %d after the migration, want no entries", firstInBolt)
 	}
 	if err := migratedLog.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if reopened, err := OpenDiskLog(dir, LogBolt); err == nil {
 		_ = reopened.Close()
-		t.Error("the entries in segments were overlooked")
+		t.Error("OpenDiskLog(LogBolt) with entries in segments succeeded, want an error")
 	}
 }
 

@@ -30,18 +30,18 @@ func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 		}
 		snapshots.latest = &older
 		if err := snapshots.VerifyRecord(); err != nil {
-			t.Errorf("the older one: %v", err)
+			t.Errorf("VerifyRecord() of the older snapshot = %v, want nil", err)
 		}
 		if checksums.Replacement.equal(checksumRecord(&newer)) {
 			snapshots.latest = &newer
 			if err := snapshots.VerifyRecord(); err != nil {
-				t.Errorf("the newer one: %v", err)
+				t.Errorf("VerifyRecord() of the newer snapshot = %v, want nil", err)
 			}
 		}
 		if checksums.Current == nil {
 			snapshots.latest = nil
 			if err := snapshots.VerifyRecord(); err != nil {
-				t.Errorf("before the first: %v", err)
+				t.Errorf("VerifyRecord() before the first snapshot = %v, want nil", err)
 			}
 		}
 	}

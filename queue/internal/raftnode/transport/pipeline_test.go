@@ -62,7 +62,7 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 		t.Fatal(err)
 	}
 	if future := <-p.Consumer(); future.Response().Success {
-		t.Fatal("the follower accepted the request")
+		t.Fatal("the follower accepted the request, want a rejection")
 	}
 	sendErr := make(chan error, 1)
 	go func() {
@@ -76,6 +76,6 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	select {
 	case <-sendErr:
 	case <-time.After(testkit.Deadline):
-		t.Fatal("the pipeline is blocked")
+		t.Fatal("sending blocks after a rejection, want an error")
 	}
 }

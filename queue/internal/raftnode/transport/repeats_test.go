@@ -116,7 +116,7 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 		sendRepeats("the follower responds again", 3, "follower", 0)
 		heartbeat := &raft.AppendEntriesRequest{Term: 2}
 		if guarded.AppendEntries("follower", "follower:1", heartbeat, &raft.AppendEntriesResponse{}) == nil {
-			t.Fatal("the heartbeat succeeded unexpectedly")
+			t.Fatal("the heartbeat succeeded, want an error")
 		}
 		sendRepeats("after a failed heartbeat", 3, "follower", 1)
 	})
