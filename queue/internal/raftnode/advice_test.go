@@ -25,9 +25,9 @@ func TestOnlyNodeKeepsDamagedLastEntryAndIsNotToldToRejoin(t *testing.T) {
 		flipBit(t, n, "log/*.log", payload)
 		for range 2 {
 			_, err := Open(c.configs[0])
-			if !errors.Is(err, wal.ErrDamaged) || !strings.Contains(err.Error(), "queue backup --salvage ") ||
-				strings.Contains(err.Error(), "queue rejoin") {
-				t.Fatal(err)
+			requireError(t, "Open() with a damaged last entry", err, wal.ErrDamaged, "queue backup --salvage ")
+			if strings.Contains(err.Error(), "queue rejoin") {
+				t.Fatalf("Open() with a damaged last entry: error = %v, want no advice to rejoin", err)
 			}
 		}
 	})
@@ -47,9 +47,13 @@ func TestErrorOfTheMachineNamesItsCauseAndKeepsTheData(t *testing.T) {
 		for _, members := range [][]Member{{{Name: "a"}}, {{Name: "a"}, {Name: "b"}, {Name: "c"}}} {
 			n := &Node{config: Config{Dir: t.TempDir(), Name: "a", Members: members}}
 			got := n.withAdvice(openError(fmt.Errorf("opening: %w", cause))).Error()
-			if !strings.Contains(got, want) || strings.Contains(got, "rejoin") || strings.Contains(got, "salvage") {
-				t.Errorf("advice for %q with %d members = %q, want %q and neither a rejoin nor a salvage",
-					cause, len(members), got, want)
+			if !strings.Contains(got, want) {
+				t.Errorf("advice for %q with %d members = %q, want it to contain %q", cause, len(members), got, want)
+			}
+			for _, unwanted := range []string{"rejoin", "salvage"} {
+				if strings.Contains(got, unwanted) {
+					t.Errorf("advice for %q with %d members = %q, want no %s", cause, len(members), got, unwanted)
+				}
 			}
 		}
 	}
@@ -59,8 +63,11 @@ func TestSecondNodeOnOneDirectoryIsToldOfTheFirst(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(*Config) {})
 		_, err := Open(c.configs[0])
-		if !errors.Is(err, boltfile.ErrLocked) || strings.Contains(err.Error(), "salvage") {
-			t.Errorf("Open of a directory in use = %v, want %q and no salvage", err, boltfile.ErrLocked)
+		if !errors.Is(err, boltfile.ErrLocked) {
+			t.Fatalf("Open() of a directory in use: error = %v, want %v", err, boltfile.ErrLocked)
+		}
+		if strings.Contains(err.Error(), "salvage") {
+			t.Errorf("Open() of a directory in use: error = %v, want no advice to salvage", err)
 		}
 	})
 }

@@ -50,8 +50,12 @@ func handleBacklogCommand(n *Node, verb string, callsToQueue uint64) string {
 		startedAt := time.Now()
 		for _, c := range calls {
 			// Payloads are stored under the call's sequence number.
-			if payload, err := n.Payload(c.Seq); err != nil || uint32(len(payload)) != c.PayloadSize {
-				return fmt.Sprintf("payload of %d: %d bytes, %v", c.Seq, len(payload), err)
+			payload, err := n.Payload(c.Seq)
+			if err != nil {
+				return fmt.Sprintf("Payload(%d) failed: %v", c.Seq, err)
+			}
+			if uint32(len(payload)) != c.PayloadSize {
+				return fmt.Sprintf("payload %d has %d bytes, want %d", c.Seq, len(payload), c.PayloadSize)
 			}
 		}
 		return fmt.Sprintf("ok %d payloads, %v each", len(calls), time.Since(startedAt)/time.Duration(max(1, len(calls))))
@@ -111,8 +115,12 @@ func TestBacklog(t *testing.T) {
 	leader := waitForLeaderProcess(t, nodes)
 	for quarter := range 4 {
 		startedAt, cpuBefore := time.Now(), cpuTime(t, nodes)
-		if resp, _, err := leader.request(fmt.Sprintf("fill %d", calls/4), time.Minute*5); err != nil || resp != "ok" {
-			t.Fatalf("filling quarter %d = %q, %v, want ok", quarter+1, resp, err)
+		resp, _, err := leader.request(fmt.Sprintf("fill %d", calls/4), time.Minute*5)
+		if err != nil {
+			t.Fatalf("filling quarter %d failed: %v", quarter+1, err)
+		}
+		if resp != "ok" {
+			t.Fatalf("response to filling quarter %d = %q, want ok", quarter+1, resp)
 		}
 		t.Logf("filled quarter %d: %.0f calls/s, %.1f µs CPU of all three nodes a call", quarter+1,
 			float64(calls/4)/time.Since(startedAt).Seconds(),

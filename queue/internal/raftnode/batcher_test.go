@@ -53,8 +53,11 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 			for batch := b.takeBatch(); len(batch) > 0; batch = b.takeBatch() {
 				got = append(got, len(batch))
 			}
-			if !slices.Equal(got, test.wantBatchSizes) || b.queuedBytes != 0 {
-				t.Fatalf("entries of %v, want %v; %d bytes left", got, test.wantBatchSizes, b.queuedBytes)
+			if !slices.Equal(got, test.wantBatchSizes) {
+				t.Fatalf("batch sizes = %v, want %v", got, test.wantBatchSizes)
+			}
+			if b.queuedBytes != 0 {
+				t.Fatalf("queued bytes after the last batch = %d, want 0", b.queuedBytes)
 			}
 		})
 	}
@@ -72,7 +75,7 @@ func TestOnlyQueuedProposalCanBeWithdrawn(t *testing.T) {
 	if !b.tryWithdraw(first) {
 		t.Fatal("a waiting proposal could not be withdrawn")
 	}
-	if batch := b.takeBatch(); len(batch) != 1 || batch[0] != second {
+	if batch := b.takeBatch(); !slices.Equal(batch, []*proposal{second}) {
 		t.Fatalf("takeBatch() = %v, want only the second proposal", batch)
 	}
 	if b.tryWithdraw(second) {
@@ -113,11 +116,11 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	}
 	growth.add(entry(999))
 	if isSnapshotDue() {
-		t.Fatal("due below the limit")
+		t.Fatal("a snapshot is due below the byte limit, want none")
 	}
 	growth.add(entry(1))
 	if !isSnapshotDue() {
-		t.Fatal("not due at the limit")
+		t.Fatal("no snapshot is due at the byte limit, want one")
 	}
 	for range 40 {
 		growth.add(entry(10))
@@ -125,16 +128,16 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	// Trailing entries are those that the log keeps after a snapshot. The argument is how many bytes of them
 	// to keep, and the result is the corresponding number of entries.
 	if got := growth.resetAndCountTrailingEntries(250); got != 25 {
-		t.Fatalf("250 trailing bytes of 10-byte entries are %d entries", got)
+		t.Fatalf("trailing entries for 250 bytes of 10-byte entries = %d, want 25", got)
 	}
 	for range 100 {
 		growth.add(entry(1))
 	}
 	if !isSnapshotDue() {
-		t.Fatal("not due at the limit of entries")
+		t.Fatal("no snapshot is due at the entry limit, want one")
 	}
 	// However few bytes are asked for, the log keeps enough entries to fill one AppendEntries request.
 	if got := growth.resetAndCountTrailingEntries(1); got != transport.MaxAppendEntries {
-		t.Fatalf("at least one message of entries is kept, got %d", got)
+		t.Fatalf("trailing entries for 1 byte = %d, want %d", got, transport.MaxAppendEntries)
 	}
 }

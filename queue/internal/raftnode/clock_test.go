@@ -53,7 +53,7 @@ func TestFindSkewedClocks(t *testing.T) {
 		},
 	} {
 		if got := findSkewedClocks(c.readings, c.quorumSize, c.stateClockOffset); !maps.Equal(got, c.wantSkewed) {
-			t.Errorf("%s: got %v, want %v", name, got, c.wantSkewed)
+			t.Errorf("%s: skewed clocks = %v, want %v", name, got, c.wantSkewed)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 		stateClockOffset, quorumSize := offset(), len(offsets)/2+1+random.IntN(2)
 		want := findSkewedClocks(voterReadings(offsets...), quorumSize, stateClockOffset)
 		if len(want) == len(offsets) {
-			t.Fatalf("offsets %v: no clock is trusted", offsets)
+			t.Fatalf("offsets %v: no clock is trusted, want at least one", offsets)
 		}
 		for _, observerOffset := range offsets {
 			observed := voterReadings(offsets...)
@@ -80,7 +80,7 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 			}
 			random.Shuffle(len(observed), func(i, j int) { observed[i], observed[j] = observed[j], observed[i] })
 			if got := findSkewedClocks(observed, quorumSize, stateClockOffset-observerOffset); !maps.Equal(got, want) {
-				t.Fatalf("offsets %v: the node at %s finds %v, another %v", offsets, observerOffset, got, want)
+				t.Fatalf("offsets %v: skewed clocks seen by the node at %s = %v, want %v", offsets, observerOffset, got, want)
 			}
 		}
 	}
@@ -92,8 +92,12 @@ func TestPeerWithoutReportedTimeHasZeroOffset(t *testing.T) {
 	// The peer reports no time (0), in response to a request sent just now. The last argument limits the
 	// round trip.
 	clocks.record("old", 0, time.Now(), testkit.Deadline)
-	if sample, known := clocks.get("old"); !known || sample.offset(time.Now()) != 0 {
-		t.Errorf("sample %+v, known: %t", sample, known)
+	sample, known := clocks.get("old")
+	if !known {
+		t.Fatal("a peer that reports no time has no clock sample, want one")
+	}
+	if got := sample.offset(time.Now()); got != 0 {
+		t.Errorf("offset of a peer that reports no time = %v, want 0", got)
 	}
 }
 
@@ -136,7 +140,7 @@ func (c *clockCluster) failIfStateClockRunsAhead() {
 	for _, n := range c.nodes {
 		n.OnChange(func(index uint64, _ []fsm.Change) {
 			if aheadBy := n.stateClockAheadBy(time.Now()); aheadBy > time.Minute {
-				c.t.Errorf("entry %d moved the state's clock %s ahead", index, aheadBy)
+				c.t.Errorf("entry %d moved the state's clock %s ahead, want at most a minute", index, aheadBy)
 			}
 		})
 	}
@@ -154,10 +158,10 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 			eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().eligibleSuccessors) == 2 })
 			c.setClockOffset(oldLeader, jump)
 			if err := n.ReadBarrier(t.Context()); err == nil {
-				t.Errorf("a read passed after a jump of %s", jump)
+				t.Errorf("ReadBarrier() after a jump of %s succeeded, want an error", jump)
 			}
 			if _, _, err := n.Propose(t.Context(), acceptCallCommands(100, nil)); !isNotSubmitted(err) {
-				t.Errorf("a proposal after a jump of %s: %v", jump, err)
+				t.Errorf("Propose() after a jump of %s = %v, want an error that means not submitted", jump, err)
 			}
 			eventually(t, "another leader", func() bool { return c.waitForLeader() != oldLeader })
 			c.proposeAndCheckClockOffset(uint64(i), 0)
@@ -224,7 +228,7 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 			c.start(0)
 			c.waitForLeader()
 			if hashAfterRestart := c.waitForEqualStates(); hashAfterRestart != hash {
-				t.Errorf("%d nodes: the state's hash is %x after a restart, and was %x", size, hashAfterRestart, hash)
+				t.Errorf("%d nodes: state hash after a restart = %x, want %x", size, hashAfterRestart, hash)
 			}
 		}
 	})

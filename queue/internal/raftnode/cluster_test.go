@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -174,6 +175,27 @@ func checkElapsed(t *testing.T, description string, startedAt time.Time, want ti
 	}
 }
 
+// requireError ends the test unless err wraps want and its message contains wantText.
+func requireError(t testing.TB, description string, err, want error, wantText string) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Fatalf("%s: error = %v, want %v", description, err, want)
+	}
+	if !strings.Contains(err.Error(), wantText) {
+		t.Fatalf("%s: error = %v, want it to contain %q", description, err, wantText)
+	}
+}
+
+// mustReadPayload returns the payload with the sequence number seq, and ends the test if n cannot read it.
+func mustReadPayload(t testing.TB, n *Node, seq uint64) []byte {
+	t.Helper()
+	payload, err := n.Payload(seq)
+	if err != nil {
+		t.Fatalf("Payload(%d) on %s failed: %v", seq, n.Name(), err)
+	}
+	return payload
+}
+
 func callID(n uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[8:], n)
 	return id
@@ -191,8 +213,8 @@ func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	var results []fsm.Result
 	eventually(c.t, "accepted proposal", func() bool {
 		r, _, err := c.nodes[c.waitForLeader()].Propose(context.Background(), commands)
-		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrOutcomeUnknown) {
-			c.t.Fatal(err)
+		if err != nil && !isUnknownOrNotSubmitted(err) {
+			c.t.Fatalf("Propose() = %v, want success, ErrOutcomeUnknown or an error that means not submitted", err)
 		}
 		results = r
 		return err == nil
@@ -204,4 +226,9 @@ func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 func isNotSubmitted(err error) bool {
 	var notLeader ErrNotLeader
 	return errors.As(err, &notLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrStopped)
+}
+
+// isUnknownOrNotSubmitted reports whether a valid proposal may end with err, as when the leader changes.
+func isUnknownOrNotSubmitted(err error) bool {
+	return errors.Is(err, ErrOutcomeUnknown) || isNotSubmitted(err)
 }

@@ -28,7 +28,7 @@ func TestRejoinNeedsAnotherMemberAndKeepsOldData(t *testing.T) {
 	dir := newDamagedDir(t)
 	for _, names := range [][]string{nil, {"queue-0"}, {"queue-0", "queue-1"}} {
 		if err := CheckOtherMember(dir, "queue-0", names); (err == nil) != (len(names) > 1) {
-			t.Errorf("members %v: %v", names, err)
+			t.Errorf("CheckOtherMember() with members %v = %v, want success: %t", names, err, len(names) > 1)
 		}
 	}
 	for range 2 {
@@ -37,11 +37,14 @@ func TestRejoinNeedsAnotherMemberAndKeepsOldData(t *testing.T) {
 		}
 	}
 	kept, _ := filepath.Glob(filepath.Join(dir, beforeRejoinPrefix+"*", logstore.BoltFile))
-	if left := existingDataFiles(dir); len(kept) != 1 || len(left) > 0 {
-		t.Fatalf("kept %v, left %v", kept, left)
+	if len(kept) != 1 {
+		t.Fatalf("logs that were set aside = %v, want one", kept)
+	}
+	if left := existingDataFiles(dir); len(left) > 0 {
+		t.Fatalf("data files left in place = %v, want none", left)
 	}
 	if content, err := os.ReadFile(kept[0]); string(content) != "only copy" {
-		t.Errorf("the old log has %q: %v", content, err)
+		t.Errorf("content of the old log = %q (error: %v), want %q", content, err, "only copy")
 	}
 }
 
@@ -49,20 +52,28 @@ func TestWrongDirectoryOrOwnerIsNotReplaceable(t *testing.T) {
 	t.Parallel()
 	dir := newDamagedDir(t)
 	if err := CheckReplaceable(dir, "queue-0"); err != nil {
-		t.Errorf("the node's own directory: %v", err)
+		t.Errorf("CheckReplaceable() of the node's own directory = %v, want nil", err)
 	}
 	if err := CheckReplaceable(dir, "queue-1"); !errors.Is(err, ErrForeignDir) {
-		t.Errorf("another node's directory: %v", err)
+		t.Errorf("CheckReplaceable() of another node's directory = %v, want %v", err, ErrForeignDir)
 	}
-	if err := CheckReplaceable(filepath.Dir(dir), "queue-0"); err == nil || !strings.Contains(err.Error(), dir) {
-		t.Errorf("the parent directory: %v", err)
+	if err := CheckReplaceable(filepath.Dir(dir), "queue-0"); err == nil {
+		t.Error("CheckReplaceable() of the parent directory = nil, want an error")
+	} else if !strings.Contains(err.Error(), dir) {
+		t.Errorf("CheckReplaceable() of the parent directory = %v, want it to name %s", err, dir)
 	}
 	other := t.TempDir()
 	if err := os.WriteFile(filepath.Join(other, "notes"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if CheckMovable(other, "backup") == nil || CheckMovable(other, "notes") != nil || CheckMovable(dir, "-") != nil {
-		t.Error("only a node's data and the backup may be moved aside")
+	if err := CheckMovable(other, "backup"); err == nil {
+		t.Error("CheckMovable() of a directory with an unrelated file = nil, want an error")
+	}
+	if err := CheckMovable(other, "notes"); err != nil {
+		t.Errorf("CheckMovable() of a directory with only the backup = %v, want nil", err)
+	}
+	if err := CheckMovable(dir, "-"); err != nil {
+		t.Errorf("CheckMovable() of a node's directory = %v, want nil", err)
 	}
 	if os.Geteuid() != 0 {
 		return
@@ -70,8 +81,12 @@ func TestWrongDirectoryOrOwnerIsNotReplaceable(t *testing.T) {
 	if err := os.Chown(filepath.Join(dir, logstore.BoltFile), 65532, 65532); err != nil {
 		t.Fatal(err)
 	}
-	if err := CheckReplaceable(dir, "queue-0"); err == nil || !strings.Contains(err.Error(), "--user 65532:65532") {
-		t.Errorf("another user's directory: %v", err)
+	err := CheckReplaceable(dir, "queue-0")
+	if err == nil {
+		t.Fatal("CheckReplaceable() of another user's directory = nil, want an error")
+	}
+	if want := "--user 65532:65532"; !strings.Contains(err.Error(), want) {
+		t.Errorf("CheckReplaceable() of another user's directory = %v, want it to contain %q", err, want)
 	}
 }
 
@@ -81,7 +96,7 @@ func TestStoredMembershipOverridesOutdatedConfiguration(t *testing.T) {
 		c.mustPropose(acceptCallCommands(1, nil))
 		c.kill(0)
 		if node := c.configs[0]; CheckOtherMember(node.Dir, node.Name, []string{node.Name, "removed"}) == nil {
-			t.Error("the only member may rejoin")
+			t.Error("CheckOtherMember() for the only stored member = nil, want an error")
 		}
 	})
 }

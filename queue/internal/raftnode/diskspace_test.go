@@ -21,8 +21,12 @@ func TestSnapshotSpaceCoversStateFile(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = store.Close() })
 	n := &Node{config: Config{StatDisk: disk.Stat}, store: store}
-	if space, err := n.measureDisk(dir); err != nil || space.SnapshotBytes < store.Size() {
-		t.Errorf("got %+v, %v, want space for a snapshot of %d bytes", space, err, store.Size())
+	space, err := n.measureDisk(dir)
+	if err != nil {
+		t.Fatalf("measureDisk() failed: %v", err)
+	}
+	if space.SnapshotBytes < store.Size() {
+		t.Errorf("SnapshotBytes = %d, want at least the state file's %d", space.SnapshotBytes, store.Size())
 	}
 }
 
@@ -32,7 +36,7 @@ func TestFullDiskIsNoReasonToRejoin(t *testing.T) {
 		n := &Node{config: Config{Dir: t.TempDir(), Name: "a", Members: []Member{{Name: "a"}, {Name: "b"}}}}
 		err := n.withAdvice(openError(fmt.Errorf("opening: %w", cause)))
 		if strings.Contains(err.Error(), "queue rejoin") != want {
-			t.Errorf("advice for %v: %s", cause, err)
+			t.Errorf("advice for %q = %q, want it to name queue rejoin: %t", cause, err, want)
 		}
 	}
 }

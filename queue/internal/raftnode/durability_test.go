@@ -142,13 +142,13 @@ func checkNodeMatchesHistory(t *testing.T, n *nodeProcess, history *writeHistory
 	}
 	for _, id := range history.acknowledgedIDs {
 		if !present[fmt.Sprint(id)] {
-			t.Errorf("%s lost acknowledged %d", n.config.Name, id)
+			t.Errorf("%s lost acknowledged call %d", n.config.Name, id)
 		}
 		delete(present, fmt.Sprint(id))
 	}
 	for _, id := range history.rejectedIDs {
 		if present[fmt.Sprint(id)] {
-			t.Errorf("%s has %d, which was reported as not submitted", n.config.Name, id)
+			t.Errorf("%s has call %d, which was reported as not submitted", n.config.Name, id)
 		}
 	}
 	for _, id := range history.unknownOutcomeIDs {

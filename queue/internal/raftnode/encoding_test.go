@@ -26,7 +26,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	wantEncoding := func(situation string, encoding byte) {
 		t.Helper()
 		if got := n.CommonEncoding(); got != encoding {
-			t.Errorf("%s: version %d, want %d", situation, got, encoding)
+			t.Errorf("%s: CommonEncoding() = %d, want %d", situation, got, encoding)
 		}
 	}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}

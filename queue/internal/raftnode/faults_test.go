@@ -52,7 +52,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		appendErr.Store(&diskFullErr)
 		// Propose a call with ID 1 and no payload.
 		if _, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil)); err == nil {
-			t.Fatal("accepted on a full disk")
+			t.Fatal("Propose() on a full disk succeeded, want an error")
 		}
 		appendErr.Store(nil)
 		c.waitForLeader()
@@ -68,7 +68,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		select {
 		case err := <-n.FatalError():
 			if !errors.Is(err, syscall.EIO) {
-				t.Errorf("ended with %v", err)
+				t.Errorf("fatal error = %v, want %v", err, syscall.EIO)
 			}
 		case <-time.After(10 * time.Second):
 			t.Fatal("the node kept running after a failed log write")
@@ -90,7 +90,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		setErr.Store(&ioErr)
 		if n, err := Open(c.configs[0]); err == nil {
 			c.nodes[0] = n
-			t.Fatal("started without writing to its log")
+			t.Fatal("Open() with an unwritable log succeeded, want an error")
 		}
 		stopAndCheckFailureMarker(true)
 		setErr.Store(nil)
@@ -126,7 +126,7 @@ func TestRepeatedFailedStartsKeepDirectoryUsable(t *testing.T) {
 			if n, err := Open(c.configs[0]); err == nil {
 				c.nodes[0] = n
 				c.kill(0)
-				t.Fatal("started without writing the identity file")
+				t.Fatal("Open() with an unwritable identity file succeeded, want an error")
 			}
 		}
 		if err := os.Remove(blockingDir); err != nil {

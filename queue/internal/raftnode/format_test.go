@@ -16,9 +16,12 @@ func TestDataFormatCoversStateAndUnflushedEntries(t *testing.T) {
 		expect := func(stage, want string) {
 			t.Helper()
 			format, err := c.nodes[0].DataFormat()
-			got := fmt.Sprint(format.GetLog(), format.GetState(), format.GetKinds())
-			if err != nil || got != want {
-				t.Errorf("%s: got %s, %v; want %s", stage, got, err, want)
+			if err != nil {
+				t.Errorf("%s: DataFormat() failed: %v", stage, err)
+				return
+			}
+			if got := fmt.Sprint(format.GetLog(), format.GetState(), format.GetKinds()); got != want {
+				t.Errorf("%s: formats of the log, state and kinds = %s, want %s", stage, got, want)
 			}
 		}
 		flush := func() {

@@ -63,11 +63,11 @@ func (c *cluster) startExpectingRejectedDir(i int) error {
 	select {
 	case err := <-n.FatalError():
 		if n.peerCoordinator.admissionState() == admission.Admitted {
-			c.t.Error("a node that refuses its directory has had a vote")
+			c.t.Error("the node was admitted although it rejected its directory")
 		}
 		return err
 	case <-time.After(10 * time.Second):
-		c.t.Fatalf("the directory was not refused within 10 s, standing %v", n.peerCoordinator.admissionState())
+		c.t.Fatalf("the node is %v after 10 s, want it to reject its directory", n.peerCoordinator.admissionState())
 		return nil
 	}
 }
@@ -136,9 +136,11 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 				t.Log("the older raft.db refers to a segment that has been compacted, so ErrLostLog is correct")
 				damage.want = ErrLostLog
 			}
-			if !errors.Is(err, damage.want) ||
-				(!errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ")) {
-				t.Fatalf("%s: rejected with %v, want %v and rejoin advice", name, err, damage.want)
+			if !errors.Is(err, damage.want) {
+				t.Fatalf("%s: rejected with %v, want %v", name, err, damage.want)
+			}
+			if !errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ") {
+				t.Fatalf("%s: rejected with %v, want advice to run queue rejoin", name, err)
 			}
 			if name == "directory of another node" {
 				replaceDir(t, dir, "")
@@ -178,7 +180,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := c.startExpectingRejectedDir(victim); !errors.Is(err, ErrForeignDir) {
-			t.Fatalf("joining another cluster: %v", err)
+			t.Fatalf("joining another cluster: error = %v, want %v", err, ErrForeignDir)
 		}
 	})
 }
@@ -218,10 +220,13 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 				t.Fatalf("fatal error of the wiped node = %v, want %v", err, ErrLostLog)
 			}
 		case <-time.After(15 * time.Second):
-			t.Fatalf("the blank node was not refused, standing %v", n.peerCoordinator.admissionState())
+			t.Fatalf("the wiped node is %v after 15 s, want it to stop", n.peerCoordinator.admissionState())
 		}
-		if c.nodes[lagging].IsLeader() || n.IsLeader() {
-			t.Fatal("a leader was elected that lacks what was acknowledged")
+		if c.nodes[lagging].IsLeader() {
+			t.Fatal("the lagging node was elected although it lacks an acknowledged call")
+		}
+		if n.IsLeader() {
+			t.Fatal("the wiped node was elected although it lacks an acknowledged call")
 		}
 		c.kill(wiped)
 		if err := PrepareRejoin(c.configs[wiped].Dir, c.configs[wiped].Name, "the-cluster"); err != nil {
@@ -283,10 +288,10 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 				case got == "":
 					refusedCount.Add(1)
 					if stderr == "" {
-						t.Error("exited without an error message")
+						t.Error("the node exited without an error message")
 					}
 				case got != want:
-					t.Error("served another state")
+					t.Errorf("hash of the served state = %s, want %s", got, want)
 				default:
 					unchangedCount.Add(1)
 				}
@@ -298,7 +303,7 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 	})
 	t.Logf("%d refused, %d unharmed", refusedCount.Load(), unchangedCount.Load())
 	if refusedCount.Load() == 0 {
-		t.Error("nothing was ever refused")
+		t.Errorf("none of %d damaged directories was refused, want at least one", cases)
 	}
 }
 
@@ -384,7 +389,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 			_, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil))
 			checkElapsed(t, "the proposal", startedAt, 5*time.Second)
 			if !errors.Is(err, ErrOutcomeUnknown) {
-				t.Errorf("got %v, want %v", err, ErrOutcomeUnknown)
+				t.Errorf("Propose() on the stalled leader: error = %v, want %v", err, ErrOutcomeUnknown)
 			}
 		})
 		eventually(t, "isolation", n.gate.isolated.Load)
@@ -399,8 +404,11 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 			}
 			return false
 		})
-		if n.IsServingAsLeader() || n.IsLeader() {
-			t.Error("the hung node still says that it leads")
+		if n.IsServingAsLeader() {
+			t.Error("IsServingAsLeader() on the stalled node = true, want false")
+		}
+		if n.IsLeader() {
+			t.Error("IsLeader() on the stalled node = true, want false")
 		}
 		t.Logf("another leads after %v", time.Since(startedAt).Round(time.Millisecond))
 		proposer.Wait()
@@ -497,7 +505,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 			c.mustPropose(acceptCallCommands(10+i, nil))
 		}
 		if after, _ := n.diskLog.LastIndex(); after > before+2 { // one message may have been on its way
-			t.Errorf("the log of the full node grew from %d to %d", before, after)
+			t.Errorf("the log of the full node grew from entry %d to %d, want at most 2 more", before, after)
 		}
 		usedPercent.Store(20)
 		c.waitForEqualStates()
@@ -533,9 +541,9 @@ func TestElectionTimeoutIsPassedToRaft(t *testing.T) {
 		if err := raft.ValidateConfig(rc); err != nil {
 			t.Errorf("ValidateConfig() with an election timeout of %v failed: %v", timeout, err)
 		}
-		if rc.HeartbeatTimeout != timeout || rc.ElectionTimeout != timeout || rc.LeaderLeaseTimeout != timeout {
-			t.Errorf("%v: heartbeat %v, election %v, lease %v",
-				timeout, rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout)
+		got := [3]time.Duration{rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout}
+		if want := [3]time.Duration{timeout, timeout, timeout}; got != want {
+			t.Errorf("heartbeat, election and lease timeouts = %v, want %v", got, want)
 		}
 	}
 }

@@ -24,9 +24,13 @@ func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 		synctest.Wait()
 		// Expect the first error, the warning, and a second later the error again, with the number of copies
 		// that were suppressed.
-		if lines := strings.Count(out.String(), "\n"); lines != 3 || !strings.Contains(out.String(), "repeated=39998") ||
-			!strings.Contains(out.String(), "starting election") {
-			t.Errorf("%d lines:\n%.2000s", lines, out.String())
+		if lines := strings.Count(out.String(), "\n"); lines != 3 {
+			t.Errorf("the log has %d lines, want 3:\n%.2000s", lines, out.String())
+		}
+		for _, want := range []string{"repeated=39998", "starting election"} {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("log = %.2000q, want it to contain %q", out.String(), want)
+			}
 		}
 		time.Sleep(2 * time.Second) // lets the rate limiter's timers expire before the test ends
 	})

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -170,7 +169,7 @@ var historyCases = map[string]func(h *historyCluster){
 		h.kill(others[1])
 		_, _, err := h.nodes[leader].Propose(h.t.Context(), acceptCallCommands(0, nil))
 		if !errors.Is(err, ErrOutcomeUnknown) {
-			h.t.Fatalf("a proposal without a majority: %v", err)
+			h.t.Fatalf("Propose() without a majority: error = %v, want %v", err, ErrOutcomeUnknown)
 		}
 		h.down(leader)
 		h.up(others...)
@@ -318,9 +317,11 @@ func (h *historyCluster) restoreTwo(lostCalls int) {
 	h.keep(1)
 	leader := h.nodes[h.waitForLeader()]
 	for _, kind := range kinds {
-		if leader.KindVersion(kind.Name) != kind.Version || leader.CommonEncoding() != raftcmd.Version {
-			h.t.Errorf("the absent node limits %s to version %d, and the encoding to %d", kind.Name,
-				leader.KindVersion(kind.Name), leader.CommonEncoding())
+		if got := leader.KindVersion(kind.Name); got != kind.Version {
+			h.t.Errorf("KindVersion(%q) with a node absent = %d, want %d", kind.Name, got, kind.Version)
+		}
+		if got := leader.CommonEncoding(); got != raftcmd.Version {
+			h.t.Errorf("CommonEncoding() with a node absent = %d, want %d", got, raftcmd.Version)
 		}
 	}
 }
@@ -333,7 +334,7 @@ func (h *historyCluster) restoreBesideOldNode() {
 	time.Sleep(5 * time.Second)
 	h.checkNoneFailed()
 	if leader := h.nodes[0].Leader() + h.nodes[2].Leader(); leader != "" {
-		h.t.Fatalf("an old and a restored node have elected %s", leader)
+		h.t.Fatalf("an old and a restored node have elected %s, want no leader", leader)
 	}
 	h.up(1)
 	h.expectStop(2, admission.ErrOtherHistory)
@@ -377,7 +378,7 @@ func (h *historyCluster) compact() {
 		h.must(n.store.CopyPayloadsFromLog(n.AppliedIndex()))
 		h.must(n.raft.Snapshot().Error())
 		if first, _ := n.checksummedLog.FirstIndex(); first < n.AppliedIndex() {
-			h.t.Fatalf("the log of %s still begins at entry %d", n.Name(), first)
+			h.t.Fatalf("the log of %s begins at entry %d, want %d or later", n.Name(), first, n.AppliedIndex())
 		}
 	}
 }
@@ -386,11 +387,9 @@ func (h *historyCluster) expectStop(i int, want error) {
 	h.t.Helper()
 	select {
 	case err := <-h.nodes[i].FatalError():
-		if !errors.Is(err, want) || !strings.Contains(err.Error(), "queue rejoin ") {
-			h.t.Fatalf("node %d stopped with %q, want %q and advice", i, err, want)
-		}
+		requireError(h.t, "stop of "+h.configs[i].Name, err, want, "queue rejoin ")
 	case <-time.After(10 * time.Second):
-		h.t.Fatalf("node %d keeps running", i)
+		h.t.Fatalf("node %d still runs after 10 s, want it to stop with %q", i, want)
 	}
 	h.kill(i)
 }
@@ -409,7 +408,7 @@ func (h *historyCluster) expectStopAtEveryStart(i int) {
 		h.expectStop(i, admission.ErrOtherHistory)
 	}
 	if after := describe(); after != before {
-		h.t.Errorf("term, last entry, its term and the hash have changed from %v to %v", before, after)
+		h.t.Errorf("term, last index, last term and hash after the restarts = %v, want %v", after, before)
 	}
 }
 
@@ -430,7 +429,7 @@ func (h *historyCluster) checkNoneFailed() {
 	h.t.Helper()
 	for _, n := range h.nodes {
 		if n != nil && n.hasFailed.Load() {
-			h.t.Fatalf("%s has stopped: %v", n.Name(), <-n.FatalError())
+			h.t.Fatalf("%s stopped with %q, want it to keep running", n.Name(), <-n.FatalError())
 		}
 	}
 }
@@ -456,18 +455,18 @@ func (h *historyCluster) checkOneHistory() {
 		n.View(func(m *fsm.Machine) {
 			for call := range h.lastCall + 1 {
 				if _, found := m.Call(callID(call)); found != slices.Contains(h.keptCalls, call) {
-					h.t.Errorf("%s has call %d: %t", n.Name(), call, found)
+					h.t.Errorf("%s has call %d: %t, want %t", n.Name(), call, found, !found)
 				}
 			}
 		})
 		hashes := n.StateHashes()
 		maps.DeleteFunc(hashes, func(index, _ uint64) bool { return leaderHashes[index] == 0 })
 		if len(hashes) < 2 {
-			h.t.Errorf("%s has %d hashes to compare with the leader's", n.Name(), len(hashes))
+			h.t.Errorf("%s has %d hashes to compare with the leader's, want at least 2", n.Name(), len(hashes))
 		}
 		for index, hash := range hashes {
 			if hash != leaderHashes[index] {
-				h.t.Errorf("%s has another hash than the leader at entry %d", n.Name(), index)
+				h.t.Errorf("hash of %s at entry %d = %x, want the leader's %x", n.Name(), index, hash, leaderHashes[index])
 			}
 		}
 	}

@@ -152,8 +152,10 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 						got[name] = note.text
 						seq = note.seq
 					}
-					if call, ok := m.Call(callID(1000)); !ok || call.Function != "notifier" {
-						t.Errorf("%s: node %d lacks the call queued by a note: %+v", stage, i, call)
+					if call, ok := m.Call(callID(1000)); !ok {
+						t.Errorf("%s: node %d lacks the call queued by a note", stage, i)
+					} else if call.Function != "notifier" {
+						t.Errorf("%s: function of the note's call on node %d = %q, want notifier", stage, i, call.Function)
 					}
 				})
 				if !maps.Equal(got, wantNotes) {
@@ -167,11 +169,13 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 		putNote("notify", "hello")
 		putNote("a", "1")
 		checkNotes("applied")
-		if first, second := <-kindEvents, <-kindEvents; first != "notify" || second != "a" {
-			t.Errorf("got changes %v and %v", first, second)
+		for i, want := range []string{"notify", "a"} {
+			if got := <-kindEvents; got != want {
+				t.Errorf("note of change %d = %v, want %s", i+1, got, want)
+			}
 		}
 		if r := c.mustPropose(writeNoteCommands("a", "2", neverExpires))[0]; !r.IsDuplicate {
-			t.Errorf("the key of a note: %+v", r)
+			t.Errorf("result of writing a note again = %+v, want a duplicate", r)
 		}
 		if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code !=
 			fsm.Invalid {
@@ -227,14 +231,20 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 	}
 	apply(1, writeNoteCommands("soon", "x", 50))
 	apply(2, writeNoteCommands("later", "y", 200))
-	if m.Hash() == emptyHash || len(m.CleanupCommands(49)) != 0 {
-		t.Fatal("the hash did not change, or a note expired early")
+	if m.Hash() == emptyHash {
+		t.Fatal("writing two notes did not change the state hash")
+	}
+	if got := m.CleanupCommands(49); len(got) != 0 {
+		t.Fatalf("cleanup commands before any note expires = %v, want none", got)
 	}
 	if r := apply(3, m.CleanupCommands(100)); !r.HasMore {
-		t.Fatalf("the expired note was not deleted: %+v", r)
+		t.Fatalf("result of deleting the expired note = %+v, want HasMore", r)
 	}
-	if len(m.CleanupCommands(100)) != 0 || len(fsm.StateOf[*notebook](m).notes) != 1 {
-		t.Fatal("the wrong notes are left")
+	if got := m.CleanupCommands(100); len(got) != 0 {
+		t.Fatalf("cleanup commands after the cleanup = %v, want none", got)
+	}
+	if notes := fsm.StateOf[*notebook](m).notes; len(notes) != 1 {
+		t.Fatalf("notes after the cleanup = %v, want one", notes)
 	}
 }
 
@@ -248,7 +258,7 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	wantVersion := func(situation string, version uint8) {
 		t.Helper()
 		if got := n.KindVersion("note"); got != version {
-			t.Errorf("%s: version %d, want %d", situation, got, version)
+			t.Errorf("%s: KindVersion() = %d, want %d", situation, got, version)
 		}
 		if err := n.checkKindsSupported(writeNoteCommands("a", "b", 0)); errors.Is(err,
 			ErrKindUnsupported) != (version == 0) {
@@ -294,6 +304,6 @@ func TestUnknownKindIsAnError(t *testing.T) {
 		t.Error("a record of an unknown kind was ignored")
 	}
 	if _, err := fsm.Load(1, load, noteKind); err != nil {
-		t.Error(err)
+		t.Errorf("Load() of a record of a known kind failed: %v", err)
 	}
 }

@@ -23,8 +23,11 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 		first := checks.joinNextCheck()
 		synctest.Wait() // the first check is under way
 		second, third := checks.joinNextCheck(), checks.joinNextCheck()
-		if second == first || third != second {
-			t.Fatal("readers who arrive during a check must share the next one")
+		if second == first {
+			t.Fatal("a reader joined the running check, want it to wait for the next one")
+		}
+		if third != second {
+			t.Fatal("two readers that arrived during a check got separate checks, want them to share one")
 		}
 		results <- nil
 		synctest.Wait()
@@ -37,8 +40,11 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 		results <- errDeposed
 		<-first.done
 		<-second.done
-		if first.err != nil || !errors.Is(second.err, errDeposed) {
-			t.Errorf("the checks ended with %v and %v", first.err, second.err)
+		if first.err != nil {
+			t.Errorf("error of the first check = %v, want nil", first.err)
+		}
+		if !errors.Is(second.err, errDeposed) {
+			t.Errorf("error of the second check = %v, want %v", second.err, errDeposed)
 		}
 		synctest.Wait()
 		last := checks.joinNextCheck() // a reader that arrives after all earlier checks have finished
@@ -86,8 +92,11 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 		eventually(t, "timeouts or an election", func() bool {
 			return timeouts.Load() >= 2*200 || follower.Leader() != leader.Name()
 		})
-		if follower.Leader() != leader.Name() || follower.Term() != term {
-			t.Fatalf("the follower is in term %d with the leader %q", follower.Term(), follower.Leader())
+		if got := follower.Leader(); got != leader.Name() {
+			t.Fatalf("the follower's leader during the stall = %q, want %q", got, leader.Name())
+		}
+		if got := follower.Term(); got != term {
+			t.Fatalf("the follower's term during the stall = %d, want %d", got, term)
 		}
 		resume()
 		readsBefore := reads.Load()

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ func TestMemberAddressesRoundTrip(t *testing.T) {
 		{Name: "q", RaftAddress: "host:1", APIAddress: "host:2", RoutesAddress: "[::1]:3", Voter: true},
 		{Name: "of-an-older-version", RaftAddress: "host:1", Voter: true},
 	} {
-		if got := decodeMembers(toRaftConfiguration([]Member{m})); len(got) != 1 || got[0] != m {
+		if got := decodeMembers(toRaftConfiguration([]Member{m})); !slices.Equal(got, []Member{m}) {
 			t.Errorf("members after a round trip = %+v, want only %+v", got, m)
 		}
 	}
@@ -67,7 +68,7 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 		for _, n := range c.nodes {
 			var notLeader ErrNotLeader
 			if err := n.Remove(ctx, "queue-9", afterAdd.Version); n != leader && !errors.As(err, &notLeader) {
-				t.Errorf("a follower changes the membership: %v", err)
+				t.Errorf("Remove() on a follower = %v, want ErrNotLeader", err)
 			}
 		}
 	})
@@ -86,8 +87,15 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if m := n.Membership(); len(m.Members) != 0 || m.Version != 0 || n.IsLeader() {
-				t.Fatalf("the node bootstrapped a cluster: %+v", m)
+			m := n.Membership()
+			if len(m.Members) != 0 {
+				t.Fatalf("members before the node is added = %+v, want none", m.Members)
+			}
+			if m.Version != 0 {
+				t.Fatalf("membership version before the node is added = %d, want 0", m.Version)
+			}
+			if n.IsLeader() {
+				t.Fatal("IsLeader() before the node is added = true, want false")
 			}
 			if err := n.Stop(t.Context()); err != nil {
 				t.Fatal(err)
@@ -106,11 +114,24 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 		// The identity file says to which node a data directory belongs. Its IsNewNode field records that the
 		// node was added to the cluster, as opposed to replacing a voter that lost its directory.
 		identity, found, err := disk.ReadIdentity(config.Dir)
-		if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
-			t.Errorf("%v %v: identified as %+v", found, err, identity)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if member, voter := n.OwnMembership(); !member || voter {
-			t.Errorf("member %v, voter %v", member, voter)
+		if !found {
+			t.Fatal("the added node has no identity file")
+		}
+		if identity.NodeName != "queue-9" {
+			t.Errorf("NodeName of the added node = %q, want queue-9", identity.NodeName)
+		}
+		if !identity.IsNewNode {
+			t.Error("IsNewNode of the added node = false, want true")
+		}
+		member, voter := n.OwnMembership()
+		if !member {
+			t.Error("the added node does not consider itself a member")
+		}
+		if voter {
+			t.Error("the added node considers itself a voter, want a non-voter")
 		}
 	})
 }

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -57,7 +58,7 @@ func (c *cluster) addVoters(nodes ...int) {
 		eventually(c.t, "all entries on the new node", func() bool {
 			select {
 			case err := <-c.nodes[i].FatalError():
-				c.t.Fatalf("%s stops with %v", c.nodes[i].Name(), err)
+				c.t.Fatalf("%s stopped with %q, want it to catch up", c.nodes[i].Name(), err)
 			default:
 			}
 			// After an election, the last entry is a barrier, which advances only the leader's AppliedIndex.
@@ -87,7 +88,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		// A node's admission state says whether it may accept entries and vote. It is Admitted, which
 		// waitForAdmission waits for, once its data directory is known to be complete.
 		if state := c.nodes[node1].peerCoordinator.admissionState(); state != admission.AwaitingAdd {
-			t.Fatalf("a node that waits is %v", state)
+			t.Fatalf("admission state before the node is added = %v, want %v", state, admission.AwaitingAdd)
 		}
 		c.changeMembership("addition", func(leader *Node, version uint64) error {
 			return leader.AddNonvoter(t.Context(), c.member(node1), version)
@@ -110,10 +111,18 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		}
 		// The identity file has IsRefilling and IsNewNode set only until the leader has copied its data to the
 		// node.
-		if identity, _, err := disk.ReadIdentity(c.configs[node2].Dir); err != nil || identity.IsRefilling ||
-			identity.IsNewNode ||
-			identity.NodeName != "queue-2" {
-			t.Errorf("identified as %+v, %v", identity, err)
+		identity, _, err := disk.ReadIdentity(c.configs[node2].Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if identity.IsRefilling {
+			t.Error("IsRefilling after catching up = true, want false")
+		}
+		if identity.IsNewNode {
+			t.Error("IsNewNode after catching up = true, want false")
+		}
+		if identity.NodeName != "queue-2" {
+			t.Errorf("NodeName after catching up = %q, want queue-2", identity.NodeName)
 		}
 		c.kill(c.waitForLeader())
 		c.mustPropose(acceptCallCommands(101, nil)) // the nodes that were added are a majority
@@ -164,7 +173,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 		c.addVoters(c.startJoiningNode("queue-1"))
 		// A NewlyAdded node is not yet Admitted, but may vote because it has no earlier votes to contradict.
 		if state := c.nodes[1].peerCoordinator.admissionState(); state != admission.NewlyAdded {
-			t.Fatalf("the node is %v already", state)
+			t.Fatalf("admission state after the promotion = %v, want %v", state, admission.NewlyAdded)
 		}
 		// The leader may commit the promotion before the new voter has received it.
 		eventually(t, "vote of a voter with a new directory", func() bool {
@@ -193,9 +202,10 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 		nonMember := c.startJoiningNode("queue-9")
 		c.kill(nonMember)
 		c.configs[nonMember].JoinExisting = false
-		if err := c.startExpectingRejectedDir(nonMember); !errors.Is(err, ErrLostLog) ||
-			!strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
-			t.Errorf("a node the cluster does not know: %v", err)
+		err := c.startExpectingRejectedDir(nonMember)
+		requireError(t, "start of a non-member", err, ErrLostLog, "QUEUE_JOIN")
+		if strings.Contains(err.Error(), "queue rejoin") {
+			t.Errorf("start of a non-member: error = %v, want no advice to rejoin", err)
 		}
 
 		const affectedNode = 1
@@ -210,10 +220,9 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 		replaceDir(t, originalConfigs[affectedNode].Dir, "")
 		for _, join := range []bool{true, false} {
 			c.configs[affectedNode].JoinExisting = join
-			if err := c.startExpectingRejectedDir(affectedNode); !errors.Is(err, ErrLostLog) ||
-				!strings.Contains(err.Error(), "queue rejoin the-cluster") {
-				t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
-			}
+			err := c.startExpectingRejectedDir(affectedNode)
+			description := fmt.Sprintf("start of a voter that lost its directory, with QUEUE_JOIN=%t", join)
+			requireError(t, description, err, ErrLostLog, "queue rejoin the-cluster")
 		}
 		c.configs[affectedNode].JoinExisting, c.configs[affectedNode].RejoinClusterID = true, "the-cluster"
 		c.start(affectedNode)
@@ -233,7 +242,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 		// isNotSubmitted matches errors, such as ErrNotLeader, which mean that the transfer never started. They
 		// are tolerated, since one of the added nodes takes over anyway once node 0 is killed.
 		if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
-			t.Fatal(err)
+			t.Fatalf("TransferTo() = %v, want success or an error that means not submitted", err)
 		}
 		c.mustPropose(acceptCallCommands(1, nil))
 		c.kill(0)
@@ -257,9 +266,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c, n, stopErr := wipeAndRestartFirstNode(t, func(*cluster) {})
-		if err := stopErr; !errors.Is(err, ErrForeignDir) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
-			t.Errorf("it stops with %v", err)
-		}
+		requireError(t, "stop of the wiped node", stopErr, ErrForeignDir, "queue rejoin the-cluster")
 		n.View(func(m *fsm.Machine) {
 			if _, ok := m.Call(callID(1)); ok {
 				t.Error("the node accepted entries from the old cluster")
@@ -268,7 +275,7 @@ func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 		for _, other := range c.nodes[1:] {
 			select {
 			case err := <-other.FatalError():
-				t.Errorf("%s stops with %v", other.Name(), err)
+				t.Errorf("%s stopped with %q, want it to keep running", other.Name(), err)
 			default:
 			}
 		}
@@ -289,7 +296,7 @@ func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 			}
 		})
 		if !errors.Is(stopErr, ErrForeignDir) {
-			t.Errorf("it stops with %v", stopErr)
+			t.Errorf("fatal error of the wiped node = %v, want %v", stopErr, ErrForeignDir)
 		}
 	})
 }
@@ -376,18 +383,22 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 				c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
 		})
 		if err := <-n.FatalError(); !errors.Is(err, ErrForeignDir) {
-			t.Errorf("it stops with %v", err)
+			t.Errorf("fatal error of the foreign node = %v, want %v", err, ErrForeignDir)
 		}
 		c.mustPropose(acceptCallCommands(1, nil))
 		for _, healthy := range c.nodes[:2] {
 			select {
 			case err := <-healthy.FatalError():
-				t.Errorf("%s stops with %v", healthy.Name(), err)
+				t.Errorf("%s stopped with %q, want it to keep running", healthy.Name(), err)
 			default:
 			}
 		}
-		if last, err := n.checksummedLog.LastIndex(); last != 0 || err != nil {
-			t.Errorf("it was sent entries up to %d, %v", last, err)
+		last, err := n.checksummedLog.LastIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if last != 0 {
+			t.Errorf("the foreign node has entries up to %d, want none", last)
 		}
 	})
 }
@@ -455,14 +466,20 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 			identity, _, err := disk.ReadIdentity(config.Dir)
-			if err != nil || identity.ClusterID != "the-cluster" || identity.NodeName != config.Name {
-				t.Fatalf("identified as %+v, %v", identity, err)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if identity.ClusterID != "the-cluster" {
+				t.Fatalf("ClusterID of the restored %s = %q, want the-cluster", config.Name, identity.ClusterID)
+			}
+			if identity.NodeName != config.Name {
+				t.Fatalf("NodeName of a restored directory = %q, want %q", identity.NodeName, config.Name)
 			}
 			ids[old.DirectoryID] = true
 			ids[identity.DirectoryID] = true
 		}
 		if len(ids) != 6 {
-			t.Errorf("%d ids of six directories", len(ids))
+			t.Errorf("distinct IDs of the old and restored directories = %d, want 6", len(ids))
 		}
 		for range 2 { // a restored directory also survives a restart
 			for i := range c.configs {
@@ -479,7 +496,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 		for i := 1; i < len(c.configs); i++ { // the restored node has accepted a write, so it takes precedence
 			c.configs[i].Dir = originalConfigs[i].Dir
 			if err := c.startExpectingRejectedDir(i); !errors.Is(err, admission.ErrOtherHistory) {
-				t.Errorf("an old node beside a restored one: %v", err)
+				t.Errorf("start of an old node beside a restored one: error = %v, want %v", err, admission.ErrOtherHistory)
 			}
 		}
 	})
@@ -496,9 +513,15 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		c.mustPropose(acceptCallCommands(2, payload))
 		c.kill(0)
 		dir := c.configs[0].Dir
-		if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 ||
-			r.State.InstallationID() != "the-cluster" {
-			t.Fatalf("intact directory: %+v, %v", r, err)
+		r, err := Inspect(dir, t.TempDir(), testLog(t))
+		if err != nil {
+			t.Fatalf("Inspect() of the intact directory failed: %v", err)
+		}
+		if len(r.Problems) != 0 {
+			t.Fatalf("problems of the intact directory = %v, want none", r.Problems)
+		}
+		if got := r.State.InstallationID(); got != "the-cluster" {
+			t.Fatalf("installation ID of the intact directory = %q, want the-cluster", got)
 		}
 		path := filepath.Join(dir, logstore.BoltFile)
 		raw, err := os.ReadFile(path)
@@ -509,12 +532,18 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		if err := os.WriteFile(path, corrupted, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r, err := Inspect(dir, t.TempDir(), testLog(t))
-		if err != nil || len(r.Problems) != 1 || !errors.Is(r.Problems[0], ErrDamaged) {
-			t.Fatalf("%v, problems %v", err, r.Problems)
+		r, err = Inspect(dir, t.TempDir(), testLog(t))
+		if err != nil {
+			t.Fatalf("Inspect() of the corrupt directory failed: %v", err)
+		}
+		if len(r.Problems) != 1 {
+			t.Fatalf("problems of the corrupt directory = %v, want one", r.Problems)
+		}
+		if !errors.Is(r.Problems[0], ErrDamaged) {
+			t.Fatalf("problem of the corrupt directory = %v, want %v", r.Problems[0], ErrDamaged)
 		}
 		if _, err := Recover(dir, Member{}, testLog(t)); !errors.Is(err, ErrDamaged) {
-			t.Fatalf("recovered what is damaged: %v", err)
+			t.Fatalf("Recover() of the corrupt directory: error = %v, want %v", err, ErrDamaged)
 		}
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			t.Fatal(err)
@@ -522,8 +551,15 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		if err := os.Remove(filepath.Join(dir, disk.IdentityFile)); err != nil { // Recover works without it
 			t.Fatal(err)
 		}
-		if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 1 || r.Name != "" {
-			t.Fatalf("without an identity: %+v, %v", r, err)
+		r, err = Inspect(dir, t.TempDir(), testLog(t))
+		if err != nil {
+			t.Fatalf("Inspect() without an identity file failed: %v", err)
+		}
+		if len(r.Problems) != 1 {
+			t.Fatalf("problems without an identity file = %v, want one", r.Problems)
+		}
+		if r.Name != "" {
+			t.Fatalf("node name without an identity file = %q, want none", r.Name)
 		}
 		if _, err := Recover(dir, c.member(0), testLog(t)); err != nil {
 			t.Fatal(err)
@@ -532,7 +568,7 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		eventually(t, "a leader alone", n.IsServingAsLeader)
 		n.View(func(m *fsm.Machine) {
 			if _, ok := m.Call(callID(2)); !ok {
-				t.Error("a call is lost")
+				t.Error("the recovery lost acknowledged call 2")
 			}
 		})
 	})

@@ -73,7 +73,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 					case errors.Is(err, ErrOutcomeUnknown):
 						unknownOutcomeIDs = append(unknownOutcomeIDs, id)
 					default:
-						t.Errorf("unexpected: %v", err)
+						t.Errorf("Propose() = %v, want success, ErrOutcomeUnknown or an error that means not submitted", err)
 					}
 					mu.Unlock()
 				}
@@ -124,14 +124,13 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 				for _, counters := range m.Counters() {
 					// The counters are balanced if every accepted call is counted in exactly one state.
 					if !counters.IsBalanced() {
-						t.Fatalf("not conserved: %+v", counters)
+						t.Fatalf("counters of node %d = %+v, want them balanced", i, counters)
 					}
 				}
 			})
 			for call := range c.unfinishedCalls(n) {
-				payload, err := n.Payload(call.Seq)
-				if err != nil || uint32(len(payload)) != call.PayloadSize {
-					t.Fatalf("node %d, payload of %d: %d bytes, %v", i, call.Seq, len(payload), err)
+				if payload := mustReadPayload(t, n, call.Seq); uint32(len(payload)) != call.PayloadSize {
+					t.Fatalf("payload %d on node %d has %d bytes, want %d", call.Seq, i, len(payload), call.PayloadSize)
 				}
 			}
 		}
@@ -166,11 +165,11 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 		}
 		eventually(t, "the old state", func() bool { return c.waitForEqualStates() == want })
 		// Payload takes a call's sequence number, which counts accepted calls from 1.
-		if payload, err := c.nodes[0].Payload(50); err != nil || string(payload) != "payload" {
-			t.Fatalf("Payload(50) = %q, %v, want %q", payload, err, "payload")
+		if payload := mustReadPayload(t, c.nodes[0], 50); string(payload) != "payload" {
+			t.Fatalf("Payload(50) = %q, want %q", payload, "payload")
 		}
 		if results := c.mustPropose(acceptCallCommands(7, nil)); !results[0].IsDuplicate {
-			t.Fatalf("an id from before the restart: %+v", results)
+			t.Fatalf("result for a call ID from before the restart = %+v, want a duplicate", results[0])
 		}
 	})
 }
@@ -210,8 +209,8 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 		// listeners are called only after the new state is visible
 		eventually(t, "listeners to be notified of the snapshot", restored.Load)
 		for call := range c.unfinishedCalls(restarted) {
-			if payload, err := restarted.Payload(call.Seq); err != nil || uint32(len(payload)) != call.PayloadSize {
-				t.Fatalf("payload of %d: %d bytes, %v", call.Seq, len(payload), err)
+			if payload := mustReadPayload(t, restarted, call.Seq); uint32(len(payload)) != call.PayloadSize {
+				t.Fatalf("payload %d has %d bytes, want %d", call.Seq, len(payload), call.PayloadSize)
 			}
 		}
 	})
@@ -255,8 +254,11 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 		if want := (event{leader, false, 0}); first != want {
 			t.Fatalf("event of the stopped leader = %+v, want %+v", first, want)
 		}
-		if second.node == leader || !second.leading || second.calls != 1 {
-			t.Fatalf("event of the new leader = %+v, want a node other than %d leading with 1 call", second, leader)
+		if second.node == leader {
+			t.Fatalf("the new leader is the stopped node %d, want another", leader)
+		}
+		if want := (event{second.node, true, 1}); second != want {
+			t.Fatalf("event of the new leader = %+v, want %+v", second, want)
 		}
 		t.Logf("hand-over on stop took %v", time.Since(startedAt).Round(time.Millisecond))
 	})
@@ -276,7 +278,7 @@ func TestFollowerReturnsErrNotLeader(t *testing.T) {
 			t.Fatalf("ReadBarrier() on a follower = %v, want %v", err, want)
 		}
 		if err := c.nodes[leader].ReadBarrier(t.Context()); err != nil {
-			t.Fatalf("read on the leader: %v", err)
+			t.Fatalf("ReadBarrier() on the leader = %v, want nil", err)
 		}
 	})
 }
@@ -288,21 +290,24 @@ func TestReadBarrierShowsWhatWasCommittedBefore(t *testing.T) {
 		for i := uint64(0); successfulReads < 200; i++ {
 			n := c.nodes[c.waitForLeader()]
 			if _, _, err := n.Propose(t.Context(), acceptCallCommands(i+1, nil)); err != nil {
-				if t.Context().Err() != nil || !errors.Is(err, ErrOutcomeUnknown) && !isNotSubmitted(err) {
-					t.Fatal(err)
+				if t.Context().Err() != nil {
+					t.Fatalf("Propose() failed after the test's context ended: %v", err)
+				}
+				if !isUnknownOrNotSubmitted(err) {
+					t.Fatalf("Propose() = %v, want success, ErrOutcomeUnknown or an error that means not submitted", err)
 				}
 				continue // the leader changed
 			}
 			if err := n.ReadBarrier(t.Context()); err != nil {
 				if !isNotSubmitted(err) {
-					t.Fatal(err)
+					t.Fatalf("ReadBarrier() = %v, want success or an error that means not submitted", err)
 				}
 				continue
 			}
 			successfulReads++
 			n.View(func(m *fsm.Machine) {
 				if _, ok := m.Call(callID(i + 1)); !ok {
-					t.Fatalf("call %d missing", i+1)
+					t.Fatalf("committed call %d is missing after ReadBarrier()", i+1)
 				}
 			})
 		}
@@ -322,7 +327,7 @@ func TestProposalsFailInTimeWithoutQuorum(t *testing.T) {
 		for i := range uint64(100) {
 			calls.Go(func() {
 				_, _, err := n.Propose(t.Context(), acceptCallCommands(10+i, nil))
-				if err == nil || !errors.Is(err, ErrOutcomeUnknown) && !isNotSubmitted(err) {
+				if !isUnknownOrNotSubmitted(err) {
 					t.Errorf("Propose() without a quorum = %v, want ErrOutcomeUnknown or an error that means not submitted",
 						err)
 				}
@@ -382,7 +387,7 @@ func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 		}
 		c.nodes[leader] = nil
 		if took := time.Since(startedAt); took > transport.IOTimeout/2 {
-			t.Errorf("stop took %v", took)
+			t.Errorf("Stop() took %v, want at most %v", took, transport.IOTimeout/2)
 		}
 		_ = l.Close()
 		accepting.Wait()
@@ -398,23 +403,29 @@ func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 			commands = append(commands, acceptCallCommands(i+1, make([]byte, 1000))...)
 		}
 		results, _, err := n.Propose(t.Context(), commands)
-		if err != nil || len(results) != len(commands) {
-			t.Fatalf("Propose() = %d results, %v, want %d results", len(results), err, len(commands))
+		if err != nil {
+			t.Fatalf("Propose() of %d commands failed: %v", len(commands), err)
+		}
+		if len(results) != len(commands) {
+			t.Fatalf("Propose() returned %d results, want %d", len(results), len(commands))
 		}
 		last := uint64(0)
 		for call := range c.unfinishedCalls(n) {
-			if call.ID != callID(call.Seq) || call.Seq != last+1 {
-				t.Fatalf("call %v has sequence number %d after %d", call.ID, call.Seq, last)
+			if want := callID(call.Seq); call.ID != want {
+				t.Fatalf("ID of the call with sequence number %d = %v, want %v", call.Seq, call.ID, want)
+			}
+			if call.Seq != last+1 {
+				t.Fatalf("sequence number of call %v = %d, want %d", call.ID, call.Seq, last+1)
 			}
 			last = call.Seq
 		}
 		// This size equals wire.MaxPayload, the largest payload of a call.
 		if _, _, err := n.Propose(t.Context(), acceptCallCommands(9999, make([]byte, 1<<20+64<<10))); err != nil {
-			t.Fatalf("the largest payload: %v", err)
+			t.Fatalf("Propose() of the largest payload failed: %v", err)
 		}
 		if _, _, err := n.Propose(t.Context(), acceptCallCommands(9998, make([]byte, 2<<20))); !errors.Is(err,
 			raftcmd.ErrTooLarge) {
-			t.Fatalf("too large: %v", err)
+			t.Fatalf("Propose() of 2 MiB: error = %v, want %v", err, raftcmd.ErrTooLarge)
 		}
 	})
 }
@@ -432,15 +443,18 @@ func TestUnreadableEntryStopsNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		var version raftcmd.VersionError
-		if err := <-n.FatalError(); !errors.As(err, &version) || version.Version != 99 {
-			t.Fatalf("fatal error = %v, want a VersionError for version 99", err)
+		if err := <-n.FatalError(); !errors.As(err, &version) {
+			t.Fatalf("fatal error = %v, want a VersionError", err)
+		}
+		if version.Version != 99 {
+			t.Fatalf("version in the fatal error = %d, want 99", version.Version)
 		}
 		if _, _, err := n.Propose(t.Context(), acceptCallCommands(2, nil)); !errors.Is(err, ErrOutcomeUnknown) {
-			t.Fatalf("propose on a failed node: %v", err)
+			t.Fatalf("Propose() on a failed node: error = %v, want %v", err, ErrOutcomeUnknown)
 		}
 		n.View(func(m *fsm.Machine) {
-			if m.Hash() != before {
-				t.Fatal("state changed")
+			if got := m.Hash(); got != before {
+				t.Fatalf("state hash after the unreadable entry = %x, want the earlier %x", got, before)
 			}
 		})
 		if err := n.takeSnapshot(); err == nil {
@@ -465,7 +479,7 @@ func TestForeignDirectoryOrMissingLogIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := Open(c.configs[0]); !errors.Is(err, ErrLostLog) {
-			t.Fatalf("lost log: %v", err)
+			t.Fatalf("Open() without raft.db: error = %v, want %v", err, ErrLostLog)
 		}
 	})
 }
@@ -484,7 +498,7 @@ func BenchmarkPropose(b *testing.B) {
 				group.Go(func() {
 					for id := lastID.Add(1); id <= uint64(b.N); id = lastID.Add(1) {
 						if _, _, err := n.Propose(b.Context(), acceptCallCommands(id, payload)); err != nil {
-							b.Error(err)
+							b.Errorf("Propose() of call %d failed: %v", id, err)
 							return
 						}
 					}

@@ -30,8 +30,8 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 		checkPayloads := func(n *Node, seqs ...uint64) {
 			t.Helper()
 			for _, seq := range seqs {
-				if got, err := n.Payload(seq); err != nil || !bytes.Equal(got, payload(seq)) {
-					t.Fatalf("payload %d: %d bytes: %v", seq, len(got), err)
+				if got, want := mustReadPayload(t, n, seq), payload(seq); !bytes.Equal(got, want) {
+					t.Fatalf("Payload(%d) = %.20q (%d bytes), want %.20q (%d bytes)", seq, got, len(got), want, len(want))
 				}
 			}
 		}
@@ -40,13 +40,18 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 			t.Fatal(err)
 		}
 		firstReferencedIndex, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
-		if firstIndex, _ := n.diskLog.FirstIndex(); err != nil || referencedBytes != calls*payloadBytes ||
-			firstIndex != firstReferencedIndex {
-			t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v",
-				referencedBytes, firstReferencedIndex, firstIndex, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if referencedBytes != calls*payloadBytes {
+			t.Fatalf("bytes referenced in the log = %d, want %d", referencedBytes, calls*payloadBytes)
+		}
+		if firstIndex, _ := n.diskLog.FirstIndex(); firstIndex != firstReferencedIndex {
+			t.Fatalf("the log begins at entry %d, want the first referenced entry %d", firstIndex, firstReferencedIndex)
 		}
 		if stateFileBytes, _ := n.StateFileSize(); stateFileBytes > calls*payloadBytes {
-			t.Errorf("the state file has %d bytes, so it holds the payloads too", stateFileBytes)
+			t.Errorf("the state file has %d bytes, want at most %d, as it should hold no payloads",
+				stateFileBytes, calls*payloadBytes)
 		}
 		allSeqs := make([]uint64, calls)
 		for i := range allSeqs {
@@ -69,11 +74,19 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 		if err := n.takeSnapshot(); err != nil {
 			t.Fatal(err)
 		}
-		if firstIndex, err := n.diskLog.FirstIndex(); err != nil || firstIndex < firstReferencedIndex+calls/2 {
-			t.Errorf("the log is kept from entry %d on for two payloads: %v", firstIndex, err)
+		firstIndex, err := n.diskLog.FirstIndex()
+		if err != nil {
+			t.Fatal(err)
 		}
-		if _, referencedBytes, err := n.store.FirstReferenceAndTotalBytes(); err != nil || referencedBytes > payloadBytes {
-			t.Errorf("%d bytes are referred to: %v", referencedBytes, err)
+		if want := firstReferencedIndex + calls/2; firstIndex < want {
+			t.Errorf("with two payloads left, the log begins at entry %d, want %d or later", firstIndex, want)
+		}
+		_, referencedBytes, err = n.store.FirstReferenceAndTotalBytes()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if referencedBytes > payloadBytes {
+			t.Errorf("bytes referenced in the compacted log = %d, want at most %d", referencedBytes, payloadBytes)
 		}
 		checkPayloads(n, 1, calls)
 	})
@@ -89,8 +102,11 @@ func TestCorruptPayloadIsMarkedAsLostDuringCompaction(t *testing.T) {
 		}
 		n := c.nodes[0]
 		files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, logstore.SegmentsDir, "*.log"))
-		if err != nil || len(files) != 1 {
-			t.Fatalf("log segments = %q, %v, want one file", files, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(files) != 1 {
+			t.Fatalf("log segments = %q, want one file", files)
 		}
 		content, err := os.ReadFile(files[0])
 		if err != nil {
@@ -107,10 +123,10 @@ func TestCorruptPayloadIsMarkedAsLostDuringCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := n.takeSnapshot(); err != nil {
-			t.Error(err)
+			t.Errorf("takeSnapshot() with a corrupt payload = %v, want nil", err)
 		}
 		if _, err := n.store.Payload(1); !errors.Is(err, statestore.ErrLost) {
-			t.Error(err)
+			t.Errorf("Payload(1) after the compaction: error = %v, want %v", err, statestore.ErrLost)
 		}
 	})
 }

@@ -24,10 +24,10 @@ func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 		defer cancel()
 		if err := leader.awaitConfirmation(ctx, leader.Term(), time.Now().Add(time.Hour)); !errors.Is(err,
 			context.DeadlineExceeded) {
-			t.Errorf("confirmed by earlier responses: %v", err)
+			t.Errorf("awaitConfirmation() with only earlier responses = %v, want %v", err, context.DeadlineExceeded)
 		}
 		if err := leader.ReadBarrier(t.Context()); err != nil {
-			t.Error(err)
+			t.Errorf("ReadBarrier() after an unconfirmed read = %v, want nil", err)
 		}
 	})
 }

@@ -71,13 +71,13 @@ func TestDamagedPayloadIsFetchedFromPeer(t *testing.T) {
 					flipBit(t, n, pattern, payloads[1])
 					flipBit(t, n, pattern, payloads[3])
 					if err := n.store.Verify(); !errors.Is(err, statestore.ErrDamaged) {
-						t.Fatalf("verifying a damaged state: %v", err)
+						t.Fatalf("Verify() of a damaged state = %v, want %v", err, statestore.ErrDamaged)
 					}
 				}
 				// One node finds the damage in reads, the other as it prepares a backup.
 				for i, want := range payloads {
-					if got, err := c.nodes[0].Payload(uint64(i + 1)); err != nil || !bytes.Equal(got, want) {
-						t.Fatalf("payload %d: %d bytes: %v", i+1, len(got), err)
+					if got := mustReadPayload(t, c.nodes[0], uint64(i+1)); !bytes.Equal(got, want) {
+						t.Fatalf("Payload(%d) = %.20q (%d bytes), want %.20q (%d bytes)", i+1, got, len(got), want, len(want))
 					}
 				}
 				snapshot, err := c.nodes[1].verifiedSnapshot()
@@ -86,13 +86,29 @@ func TestDamagedPayloadIsFetchedFromPeer(t *testing.T) {
 				}
 				snapshot.Release()
 				for _, n := range c.nodes {
-					if err := n.store.Verify(); err != nil || n.applier.failed.Load() {
-						t.Errorf("%s has failed or is still damaged: %v", n.Name(), err)
+					if err := n.store.Verify(); err != nil {
+						t.Errorf("Verify() on %s after the repair = %v, want nil", n.Name(), err)
+					}
+					if n.applier.failed.Load() {
+						t.Errorf("%s has failed, want it to keep running after the repair", n.Name())
 					}
 				}
 			})
 		})
 	}
+}
+
+// requireOneLostPayload ends the test unless n's state is intact but for one lost payload, which it names.
+func requireOneLostPayload(t *testing.T, stage string, n *Node) string {
+	t.Helper()
+	lost, err := verifyState(n.store)
+	if err != nil {
+		t.Fatalf("verifyState() %s failed: %v", stage, err)
+	}
+	if len(lost) != 1 {
+		t.Fatalf("lost payloads %s = %q, want one", stage, lost)
+	}
+	return lost[0]
 }
 
 func TestFirstBackupNamesLostPayloadAndSecondSucceeds(t *testing.T) {
@@ -102,23 +118,19 @@ func TestFirstBackupNamesLostPayloadAndSecondSucceeds(t *testing.T) {
 		n := c.nodes[0]
 		flipBit(t, n, "state/state.db", payloads[1])
 		id := callID(2).String()
-		if _, err := verifyState(n.store); !errors.Is(err, statestore.ErrDamaged) || !strings.Contains(err.Error(), id) {
-			t.Fatalf("verifyState() error = %v, want ErrDamaged that names call %s", err, id)
-		}
-		if _, err := n.Backup(t.Context()); !errors.Is(err, statestore.ErrLost) || !strings.Contains(err.Error(), id) {
-			t.Fatalf("first Backup() error = %v, want ErrLost that names call %s", err, id)
-		}
+		_, err := verifyState(n.store)
+		requireError(t, "verifyState()", err, statestore.ErrDamaged, id)
+		_, err = n.Backup(t.Context())
+		requireError(t, "first Backup()", err, statestore.ErrLost, id)
 		backup, err := n.Backup(t.Context())
 		if err != nil {
-			t.Fatalf("second backup: %v", err)
+			t.Fatalf("second Backup() failed: %v", err)
 		}
 		backup.Close()
-		if lost, err := verifyState(n.store); err != nil || len(lost) != 1 {
-			t.Fatalf("verifyState() after the backups = %q, %v, want one lost payload", lost, err)
-		}
+		requireOneLostPayload(t, "after the backups", n)
 		c.mustPropose([]raftcmd.Command{raftcmd.Cancel{ID: callID(2)}})
 		if _, err := n.Payload(2); !errors.Is(err, statestore.ErrNotFound) {
-			t.Fatalf("after the call was cancelled: %v", err)
+			t.Fatalf("Payload() of a canceled call: error = %v, want %v", err, statestore.ErrNotFound)
 		}
 	})
 }
@@ -137,9 +149,7 @@ func TestPayloadIsLostOnlyAfterEveryMemberHasResponded(t *testing.T) {
 		c.kill(absent)
 		for seq := range uint64(2) {
 			_, err := c.nodes[c.waitForLeader()].Payload(seq + 1)
-			if !errors.Is(err, statestore.ErrDamaged) || !strings.Contains(err.Error(), c.configs[absent].Name) {
-				t.Fatalf("while a member is down: %v", err)
-			}
+			requireError(t, "Payload() while a member is down", err, statestore.ErrDamaged, c.configs[absent].Name)
 		}
 		c.start(absent)
 		eventually(t, "one payload is lost and the other repaired", func() bool {
@@ -180,8 +190,8 @@ func TestRejoiningNodeReceivesNoDamage(t *testing.T) {
 		c.configs[emptied].RejoinClusterID = "installation"
 		n := c.start(emptied)
 		c.waitForEqualStates()
-		if lost, err := verifyState(n.store); err != nil || len(lost) != 1 || !strings.Contains(lost[0], callID(1).String()) {
-			t.Fatalf("verifyState() of the rejoined node = %q, %v, want only call %v lost", lost, err, callID(1))
+		if lost := requireOneLostPayload(t, "after the rejoin", n); !strings.Contains(lost, callID(1).String()) {
+			t.Fatalf("lost payload after the rejoin = %q, want that of call %v", lost, callID(1))
 		}
 	})
 }
@@ -202,11 +212,13 @@ func TestMissingPayloadStopsNodeAndCanBeSalvaged(t *testing.T) {
 		if err := <-n.FatalError(); !strings.Contains(err.Error(), onlyCopyAdvice(n.config.Dir, n.config.Name, nil)) {
 			t.Errorf("fatal error = %v, want it to contain %q", err, onlyCopyAdvice(n.config.Dir, n.config.Name, nil))
 		}
-		if names, err := markUnreadablePayloadsLost(n.store); err != nil || len(names) != 1 {
-			t.Fatalf("markUnreadablePayloadsLost() = %v, %v, want one payload", names, err)
+		names, err := markUnreadablePayloadsLost(n.store)
+		if err != nil {
+			t.Fatalf("markUnreadablePayloadsLost() failed: %v", err)
 		}
-		if lost, err := verifyState(n.store); err != nil || len(lost) != 1 {
-			t.Fatalf("verifyState() after the salvage = %q, %v, want one lost payload", lost, err)
+		if len(names) != 1 {
+			t.Fatalf("markUnreadablePayloadsLost() = %v, want one payload", names)
 		}
+		requireOneLostPayload(t, "after the salvage", n)
 	})
 }

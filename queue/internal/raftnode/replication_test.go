@@ -38,7 +38,7 @@ func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 			{"leader, newer term", leader, term + 1, false},
 		} {
 			if got := tc.node.transport.IsRoutineHeartbeat(tc.term); got != tc.wantRoutine {
-				t.Errorf("%s: routine is %t", tc.name, got)
+				t.Errorf("%s: IsRoutineHeartbeat() = %t, want %t", tc.name, got, tc.wantRoutine)
 			}
 		}
 	})
@@ -82,7 +82,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 			c.waitForEqualStates()
 			// The Raft library sends the new commit index within 100 ms.
 			if took := time.Since(startedAt); took > 150*time.Millisecond {
-				t.Errorf("the followers have applied a write after %v", took)
+				t.Errorf("the followers applied a write after %v, want at most 150ms", took)
 			}
 		}
 	})
@@ -118,7 +118,7 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 		c.mustPropose(acceptCallCommands(1, nil))
 		eventually(t, "three seconds of failed heartbeats", func() bool { return log.count("failed to heartbeat to") >= 15 })
 		if n := log.count("failed to appendEntries to"); n > 4 {
-			t.Errorf("the library saw %d failed appends, and backs off for %v", n, 10*time.Millisecond<<(n-2))
+			t.Errorf("the library saw %d failed appends (a backoff of %v), want at most 4", n, 10*time.Millisecond<<(n-2))
 		}
 		c.start(lagging)
 		c.waitForEqualStates()
@@ -148,13 +148,13 @@ func TestAppendRequestSizeIsBounded(t *testing.T) {
 		maxAppendBytes.Store(0)
 		c.start(lagging)
 		c.waitForEqualStates()
-		if maxAppendEntries.Load() < 5*transport.MaxAppendEntries {
-			t.Errorf("no message was long: %d entries at most", maxAppendEntries.Load())
+		if got := maxAppendEntries.Load(); got < 5*transport.MaxAppendEntries || got > transport.MaxExtendedEntries {
+			t.Errorf("the longest request has %d entries, want %d to %d",
+				got, 5*transport.MaxAppendEntries, transport.MaxExtendedEntries)
 		}
-		if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntryBytes); maxAppendBytes.Load() < limit/2 ||
-			maxAppendBytes.Load() > limit || maxAppendEntries.Load() > transport.MaxExtendedEntries {
-			t.Errorf("largest message: %d entries, %d bytes, limits %d and %d",
-				maxAppendEntries.Load(), maxAppendBytes.Load(), transport.MaxExtendedEntries, limit)
+		limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntryBytes)
+		if got := maxAppendBytes.Load(); got < limit/2 || got > limit {
+			t.Errorf("the largest request has %d bytes, want %d to %d", got, limit/2, limit)
 		}
 	})
 }

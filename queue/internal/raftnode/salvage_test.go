@@ -63,7 +63,7 @@ func TestSalvageLosesOnlyWhatIsDamaged(t *testing.T) {
 				t.Fatal(err)
 			}
 			if lostEntries := salvaged.LastLogIndex > salvaged.Index; lostEntries != test.hasCrashed {
-				t.Errorf("salvaged %d of %d entries", salvaged.Index, salvaged.LastLogIndex)
+				t.Errorf("salvaged %d of %d entries, want some lost: %t", salvaged.Index, salvaged.LastLogIndex, test.hasCrashed)
 			}
 			backup := damageText(checkSalvaged(t, salvaged, test.calls, test.lostPayloads), "small-1")
 
@@ -72,7 +72,7 @@ func TestSalvageLosesOnlyWhatIsDamaged(t *testing.T) {
 			binary.BigEndian.PutUint32(backup[end:], crc32.Checksum(backup[:end], crc32.MakeTable(crc32.Castagnoli)))
 			err = Restore(t.TempDir(), "a", c.configs[0].Members, salvaged.Index, 1, bytes.NewReader(backup), testLog(t))
 			if !errors.Is(err, statestore.ErrDamaged) {
-				t.Errorf("restoring a damaged payload: %v", err)
+				t.Errorf("Restore() with a damaged payload = %v, want %v", err, statestore.ErrDamaged)
 			}
 			if salvaged, err = SalvageBackup(bytes.NewReader(backup), int64(len(backup)), t.TempDir(), testLog(t)); err != nil {
 				t.Fatal(err)
@@ -94,8 +94,11 @@ func checkSalvaged(t *testing.T, salvaged *SalvagedState, wantCalls, wantLostPay
 	if err := errors.Join(err, stateErr, salvaged.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if calls := int(state.Counters()[0].Accepted); calls != wantCalls || len(salvaged.LostPayloads) != wantLostPayloads {
-		t.Errorf("%d calls and lost %v, want %d and %d lost", calls, salvaged.LostPayloads, wantCalls, wantLostPayloads)
+	if calls := int(state.Counters()[0].Accepted); calls != wantCalls {
+		t.Errorf("salvaged calls = %d, want %d", calls, wantCalls)
+	}
+	if len(salvaged.LostPayloads) != wantLostPayloads {
+		t.Errorf("lost payloads = %v, want %d of them", salvaged.LostPayloads, wantLostPayloads)
 	}
 	return backup
 }

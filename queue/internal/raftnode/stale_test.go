@@ -28,7 +28,7 @@ func TestIdleFollowerIsNotStaleWithALongElectionTimeout(t *testing.T) {
 			return follower.TimeSinceLeaderContact() > minLeaderContactTimeout
 		})
 		if sinceContact := follower.TimeSinceLeaderContact(); sinceContact > follower.LeaderContactTimeout() {
-			t.Errorf("the follower counts as stale after %v", sinceContact)
+			t.Errorf("time since leader contact = %v, want at most %v", sinceContact, follower.LeaderContactTimeout())
 		}
 	})
 }

@@ -3,11 +3,11 @@ package raftnode
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -32,16 +32,19 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 		}
 		restarted := c.start(0) // without a quorum, no entry can be applied from the log
 		restarted.View(func(m *fsm.Machine) {
-			if m.Hash() != hash || m.AppliedIndex() != applied {
-				t.Fatalf("at %d, was at %d", m.AppliedIndex(), applied)
+			if got := m.AppliedIndex(); got != applied {
+				t.Fatalf("the state's applied index after the restart = %d, want %d", got, applied)
+			}
+			if got := m.Hash(); got != hash {
+				t.Fatalf("state hash after the restart = %x, want %x", got, hash)
 			}
 		})
 		if restarted.AppliedIndex() != applied {
 			t.Fatalf("AppliedIndex() after the restart = %d, want %d", restarted.AppliedIndex(), applied)
 		}
 		// Payloads are looked up by sequence number, so this is the payload of the 20th call.
-		if payload, err := restarted.Payload(20); err != nil || string(payload) != "payload" {
-			t.Fatalf("Payload(20) = %q, %v, want %q", payload, err, "payload")
+		if payload := mustReadPayload(t, restarted, 20); string(payload) != "payload" {
+			t.Fatalf("Payload(20) = %q, want %q", payload, "payload")
 		}
 		c.start(1)
 		c.mustPropose(acceptCallCommands(21, nil))
@@ -66,7 +69,7 @@ func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing
 			t.Fatal(err)
 		}
 		if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLogGap) {
-			t.Fatalf("without its state: %v", err)
+			t.Fatalf("Open() without the state directory: error = %v, want %v", err, statestore.ErrLogGap)
 		}
 		record, err := os.ReadFile(filepath.Join(dir, logstore.SnapshotFile))
 		if err != nil {
@@ -84,7 +87,7 @@ func TestMissingStateOrCorruptSnapshotRecordIsRejectedAfterCompaction(t *testing
 			}
 			// The record's own checksum must reveal the damage, so no log is passed.
 			if s, err := logstore.OpenSnapshotStore(dir, nil); err == nil {
-				t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", offset, s.LatestIndex())
+				t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d, want an error", offset, s.LatestIndex())
 			}
 		}
 		if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), record, 0o600); err != nil {
@@ -114,8 +117,8 @@ func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 		n := c.start(0)
 		eventually(t, "leading", n.IsServingAsLeader) // all of the log is applied by then
 		n.View(func(m *fsm.Machine) {
-			if m.Hash() != want {
-				t.Fatalf("another state: %+v", m.Sessions())
+			if got := m.Hash(); got != want {
+				t.Fatalf("state hash after the replay = %x, want %x; sessions: %+v", got, want, m.Sessions())
 			}
 		})
 	})
@@ -133,8 +136,11 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		first, err := c.nodes[0].diskLog.FirstIndex()
-		if err != nil || first < 10 {
-			t.Fatalf("the log was not compacted: begins at %d, %v", first, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if first < 10 {
+			t.Fatalf("the log begins at entry %d after the snapshot, want 10 or later", first)
 		}
 		// A copy of the running node's directory has what a kill -9 would leave.
 		crashImage := copyOpenDir(t, c.configs[0].Dir)
@@ -143,8 +149,8 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 		c.configs[0].Dir = crashImage
 		n := c.start(0)
 		eventually(t, "leading", n.IsServingAsLeader)
-		if c.waitForEqualStates() != want {
-			t.Fatal("another state")
+		if got := c.waitForEqualStates(); got != want {
+			t.Fatalf("state hash after the crash = %x, want %x", got, want)
 		}
 	})
 }
@@ -166,8 +172,12 @@ func TestCorruptPayloadIsLostInsteadOfBeingServed(t *testing.T) {
 		}
 		n := c.start(0)
 		c.waitForLeader()
-		if got, err := n.Payload(1); !errors.Is(err, statestore.ErrLost) || got != nil {
-			t.Fatalf("Payload(1) = %q, %v, want nil, %v", got, err, statestore.ErrLost)
+		got, err := n.Payload(1)
+		if !errors.Is(err, statestore.ErrLost) {
+			t.Fatalf("Payload(1) error = %v, want %v", err, statestore.ErrLost)
+		}
+		if got != nil {
+			t.Fatalf("Payload(1) = %q, want nil", got)
 		}
 		c.mustPropose(acceptCallCommands(2, payload))
 	})
@@ -195,8 +205,8 @@ func TestRecoverFromSingleNode(t *testing.T) {
 		n := c.start(0)
 		eventually(t, "a leader alone", n.IsServingAsLeader)
 		for i := range uint64(20) { // these payloads were stored in the log, which recovery discards
-			if payload, err := n.Payload(i + 1); err != nil || !bytes.Equal(payload, bytes.Repeat([]byte{byte(i + 1)}, 1000)) {
-				t.Fatalf("Payload(%d) = %q, %v, want 1000 bytes of value %d", i+1, payload, err, i+1)
+			if payload := mustReadPayload(t, n, i+1); !bytes.Equal(payload, bytes.Repeat([]byte{byte(i + 1)}, 1000)) {
+				t.Fatalf("Payload(%d) = %q, want 1000 bytes of value %d", i+1, payload, i+1)
 			}
 		}
 		for i := range uint64(20) {
@@ -239,15 +249,18 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 		for index, nodes := range hashesByIndex {
 			hashes := slices.Compact(slices.Sorted(maps.Values(nodes)))
 			if len(hashes) != 1 {
-				t.Errorf("%d different states at entry %d", len(hashes), index)
+				t.Errorf("distinct states at entry %d = %d, want 1", index, len(hashes))
 			}
 			distinctHashes[hashes[0]] = true
 			if len(nodes) > 1 {
 				comparedCount++
 			}
 		}
-		if comparedCount < 20 || len(distinctHashes) < 20 {
-			t.Errorf("%d entries were compared, and there were %d different states", comparedCount, len(distinctHashes))
+		if comparedCount < 20 {
+			t.Errorf("entries compared between nodes = %d, want at least 20", comparedCount)
+		}
+		if len(distinctHashes) < 20 {
+			t.Errorf("distinct states over all entries = %d, want at least 20", len(distinctHashes))
 		}
 	})
 }
@@ -279,10 +292,7 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 				if err == nil {
 					_ = n.Stop(t.Context())
 				}
-				if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "queue backup --salvage ") {
-					t.Errorf("%s, %s: Open() error = %v, want ErrDamaged that advises queue backup --salvage",
-						kind, situation, err)
-				}
+				requireError(t, fmt.Sprintf("%s, %s: Open()", kind, situation), err, ErrDamaged, "queue backup --salvage ")
 			}
 			if err := os.WriteFile(record, records[0], 0o600); err != nil {
 				t.Fatal(err)

@@ -22,7 +22,7 @@ func TestStalledLeaderFailsReadsThenIsolatesItself(t *testing.T) {
 		synctest.Wait() // Raft's main loop is stuck in the write
 
 		if err := n.ReadBarrier(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
+			t.Errorf("ReadBarrier() on the stalled leader = %v, want %v", err, context.DeadlineExceeded)
 		}
 		checkElapsed(t, "the read", stalledAt, 2*time.Second)
 

@@ -204,8 +204,12 @@ func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 				if err := step(dir, c.configs[i].Name); err != nil {
 					t.Fatal(err)
 				}
-				if changed, err := c.configs[i].TLS.Reload(); !changed || err != nil {
-					t.Fatalf("Reload() on node %d = %t, %v, want true, nil", i, changed, err)
+				changed, err := c.configs[i].TLS.Reload()
+				if err != nil {
+					t.Fatalf("Reload() on node %d failed: %v", i, err)
+				}
+				if !changed {
+					t.Fatalf("Reload() on node %d found no change, want it to load the new files", i)
 				}
 			}
 		}
@@ -223,8 +227,11 @@ func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 		defer raw.Close()
 		_ = raw.SetDeadline(time.Now().Add(5 * time.Second))
 		_, err = tls.Client(raw, clientWithoutVerification(retiredCert)).Read(make([]byte, 1))
-		if err == nil || isTimeout(err) {
-			t.Errorf("a certificate from the retired CA was not rejected: %v", err)
+		if err == nil {
+			t.Fatal("a read with a certificate from the retired CA succeeded, want a rejection")
+		}
+		if isTimeout(err) {
+			t.Errorf("a read with a certificate from the retired CA timed out (%v), want a rejection", err)
 		}
 	})
 }

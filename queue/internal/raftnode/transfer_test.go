@@ -38,13 +38,13 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 			}
 			// The writers never pause, so virtual time stands still and polling would not return.
 			if err := leader.applier.appliedIndex.wait(ctx, commitBefore+3); err != nil {
-				t.Errorf("round %d: waiting for writes: %v", round, err)
+				t.Errorf("round %d: waiting for three writes failed: %v", round, err)
 			}
 			err := leader.TransferTo(ctx, c.configs[(round+1)%3].Name)
 			cancel()
 			writers.Wait()
 			if err != nil {
-				t.Fatalf("round %d: %v", round, err)
+				t.Fatalf("round %d: TransferTo() during writes = %v, want nil", round, err)
 			}
 		}
 	})
