@@ -132,7 +132,13 @@ func TestBacklog(t *testing.T) {
 		t.Logf("%s: %s", n.config.Name, memoryUsage(t, n))
 	}
 	resp, _, err := leader.request("payloads", time.Minute)
-	t.Log(resp, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(resp, "ok ") {
+		t.Fatalf("check of the payloads = %q, want ok", resp)
+	}
+	t.Log(resp)
 
 	for _, n := range nodes {
 		if n != leader {
