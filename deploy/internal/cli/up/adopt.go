@@ -22,8 +22,8 @@ type adoption struct {
 // adoptedKinds is the order in which the value of --name is looked up.
 var adoptedKinds = []string{statedir.FunctionKind, statedir.JobKind, statedir.ProcessKind}
 
-// loadAndAdopt loads the application, and finds out what --name means for it. It reads a manifest only once, because
-// that or an env file may be a pipe.
+// loadAndAdopt loads the application, takes over the former stack that --name identifies, if any, and finds out what
+// --name means for the application. It reads a manifest only once, because that or an env file may be a pipe.
 func (o *options) loadAndAdopt(ctx context.Context, dir string, args []string) (*application, adoption, error) {
 	unnamed := *o
 	unnamed.functionName = ""
@@ -38,9 +38,17 @@ func (o *options) loadAndAdopt(ctx context.Context, dir string, args []string) (
 	if err != nil {
 		return nil, adoption{}, err
 	}
-	found, err := o.findAdoption(ctx, app)
+	location, err := o.locateStack(app.manifest)
+	if err != nil {
+		return nil, adoption{}, err
+	}
+	if former, found := o.findFormerStack(app, location); found && !exists(location.stateDir) {
+		if err := former.moveTo(ctx, location.stateDir); err != nil {
+			return nil, adoption{}, err
+		}
+	}
+	found := o.findAdoption(app, location)
 	switch {
-	case err != nil:
 	case needsName:
 		found.keepsNames = false
 	case found.keepsNames:
@@ -56,22 +64,13 @@ func (o *options) loadAndAdopt(ctx context.Context, dir string, args []string) (
 }
 
 // findAdoption looks up the value of --name among the names of the project's stack.
-func (o *options) findAdoption(ctx context.Context, app *application) (adoption, error) {
-	location, err := o.locateStack(app.manifest)
-	if err != nil {
-		return adoption{}, err
-	}
-	if former, found := o.findFormerStack(app, location); found && !exists(location.stateDir) {
-		if err := former.moveTo(ctx, location.stateDir); err != nil {
-			return adoption{}, err
-		}
-	}
+func (o *options) findAdoption(app *application, location stackLocation) adoption {
 	entries, _ := statedir.ReadNames(filepath.Join(location.stateDir, statedir.NamesFile)) // the supervisor reports it
 	found := chooseAdoption(o.functionName, app.manifest, entries)
 	if found == (adoption{}) && app.generatedManifest == nil {
-		return chooseRepeatedAdoption(o.functionName, app.manifest, entries), nil
+		return chooseRepeatedAdoption(o.functionName, app.manifest, entries)
 	}
-	return found, nil
+	return found
 }
 
 // chooseRepeatedAdoption lets the command that has adopted a name be run again: a name that the project has for
