@@ -101,8 +101,9 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		s.dropAll()
 		return result
 	}
-	result.IsDuplicate = s.isDuplicateElseRecord(&report)
+	result.IsDuplicate = s.isDuplicate(&report)
 	if !result.IsDuplicate {
+		s.recordSequence(&report)
 		now := e.NowUnixMs()
 		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {
@@ -132,21 +133,29 @@ func HasScalerEntries(report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
 
-// isDuplicateElseRecord reports whether the report has already been applied. If not, it records the report's
-// sequence number.
-func (s *State) isDuplicateElseRecord(report *wire.StatsReport) bool {
+// isDuplicate reports whether the report has already been applied.
+func (s *State) isDuplicate(report *wire.StatsReport) bool {
+	i := s.senderIndex(report)
+	return i >= 0 && s.meta.GetSenders()[i].GetSequence() >= report.GetSequence()
+}
+
+// recordSequence remembers the report's sequence number. A new sender may displace the one that was silent longest.
+func (s *State) recordSequence(report *wire.StatsReport) {
 	senders := s.meta.GetSenders()
-	i := slices.IndexFunc(senders, func(known *wire.StatsSender) bool { return known.Sender == report.GetSender() })
-	switch {
-	case i >= 0 && senders[i].GetSequence() >= report.GetSequence():
-		return true
+	switch i := s.senderIndex(report); {
 	case i >= 0:
 		senders = slices.Delete(senders, i, i+1)
 	case len(senders) == maxTrackedSenders:
 		senders = slices.Delete(senders, 0, 1)
 	}
 	s.meta.Senders = append(senders, &wire.StatsSender{Sender: report.GetSender(), Sequence: report.GetSequence()})
-	return false
+}
+
+// senderIndex returns the index of the report's sender in s.meta.Senders, or -1.
+func (s *State) senderIndex(report *wire.StatsReport) int {
+	return slices.IndexFunc(s.meta.GetSenders(), func(known *wire.StatsSender) bool {
+		return known.Sender == report.GetSender()
+	})
 }
 
 // applyEntry applies an entry that happened at the given time.
