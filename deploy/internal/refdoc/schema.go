@@ -60,7 +60,7 @@ func renderSchema(keys, annotations page) (string, error) {
 func schemaOf(key manifest.Key, path string, entryByPath map[string]entry) *jsonSchema {
 	schema := valueSchema(entryByPath[path])
 	if entryByPath[path].Type == "integer" {
-		schema.findRange(func(value string) bool {
+		schema.setRange(func(value string) bool {
 			m, err := readManifestWith(nestJSON(strings.ReplaceAll(path, "NAME", "shop"), value))
 			return err == nil && len(m.Broken) == 0
 		})
@@ -104,7 +104,7 @@ func (s *jsonSchema) addAnnotations(from section, parse annotationParser) {
 		}
 		switch e.Type {
 		case "integer":
-			schema.findRange(func(value string) bool {
+			schema.setRange(func(value string) bool {
 				_, err := parse(e.Name, value)
 				return err == nil
 			})

@@ -61,7 +61,7 @@ var valueRules = map[string]valueRule{
 func (s *jsonSchema) constrain(e entry) {
 	rule, hasRule := valueRules[e.Type]
 	if len(e.Values) > 0 {
-		rule = s.enumRule(e.Values)
+		rule = s.applyEnum(e.Values)
 	} else if !hasRule {
 		return
 	}
@@ -85,9 +85,9 @@ func (s *jsonSchema) constrain(e entry) {
 	}
 }
 
-// enumRule returns the rule for an enumeration, which is a pattern because the parsers ignore case. If the values are
+// applyEnum returns the rule for an enumeration, which is a pattern because the parsers ignore case. If the values are
 // numbers, it adds them to s.
-func (s *jsonSchema) enumRule(values []string) valueRule {
+func (s *jsonSchema) applyEnum(values []string) valueRule {
 	var patterns []string
 	var numbers []any
 	for _, value := range values {
@@ -104,8 +104,8 @@ func (s *jsonSchema) enumRule(values []string) valueRule {
 	return rule
 }
 
-// findRange sets the limits of an integer by asking its parser, so that they cannot disagree. The range must include 1.
-func (s *jsonSchema) findRange(isValid func(value string) bool) {
+// setRange sets the limits of an integer by asking its parser, so that they cannot disagree. The range must include 1.
+func (s *jsonSchema) setRange(isValid func(value string) bool) {
 	if !isValid("0") {
 		s.Minimum = new(1)
 	}

@@ -52,7 +52,7 @@ Other directories keep running. Pending async calls are kept for the next "slimf
 func stopProjectSessions(
 	ctx context.Context, sessions sessionRegistry, projectDir string, orStartedThere bool, out io.Writer,
 ) error {
-	running, err := sessions.listRunning()
+	running, err := sessions.pruneAndList()
 	if err != nil {
 		return err
 	}

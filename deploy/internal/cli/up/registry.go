@@ -107,7 +107,7 @@ func (s runningSession) hasExited() bool {
 
 // listRecords returns the records of the running sessions, or none if they cannot be read.
 func (r sessionRegistry) listRecords() (records []sessionRecord) {
-	running, _ := r.listRunning()
+	running, _ := r.pruneAndList()
 	for _, s := range running {
 		s.file.Close()
 		records = append(records, s.sessionRecord)
@@ -115,8 +115,8 @@ func (r sessionRegistry) listRecords() (records []sessionRecord) {
 	return records
 }
 
-// listRunning lists the other sessions that are running, and removes the files of those that were killed.
-func (r sessionRegistry) listRunning() ([]runningSession, error) {
+// pruneAndList lists the other sessions that are running, and removes the files of those that were killed.
+func (r sessionRegistry) pruneAndList() ([]runningSession, error) {
 	entries, err := os.ReadDir(string(r))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("listing the running projects: %w", err)

@@ -92,7 +92,7 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	for _, p := range slices.Concat(app.manifest.Warnings, app.manifest.Broken) {
 		lines = append(lines, "warning: "+p.String())
 	}
-	lines = slices.Concat(lines, result.Notes, s.unprintedNotes(s.findWarnings(ctx)))
+	lines = slices.Concat(lines, result.Notes, s.takeUnprintedNotes(s.findWarnings(ctx)))
 	if len(result.Changes) == 0 {
 		return slices.Concat(lines, []string{"no function has changed"}, s.watchHints()), nil
 	}

@@ -47,7 +47,7 @@ func (o *options) requestReload(ctx context.Context, dir string, command []strin
 
 // findSession returns the pid of the one session of dir that was started with all the flags that o sets.
 func (o *options) findSession(sessions sessionRegistry, dir string) (pid int, err error) {
-	running, err := sessions.listRunning()
+	running, err := sessions.pruneAndList()
 	if err != nil {
 		return 0, err
 	}

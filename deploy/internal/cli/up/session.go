@@ -141,7 +141,7 @@ func (s *session) join(ctx context.Context) error {
 			s.joinResult.HostHolders = reply.HostHolders
 			wg.Go(func() {
 				// A supervisor that replaces a crashed one may have other settings, so this happens at every join.
-				for _, note := range s.unprintedNotes(slices.Concat(s.joinResult.Notes, s.findWarnings(ctx))) {
+				for _, note := range s.takeUnprintedNotes(slices.Concat(s.joinResult.Notes, s.findWarnings(ctx))) {
 					s.printer.printf("%s", note)
 				}
 				s.followAndReload(ctx)
@@ -249,7 +249,7 @@ func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusT
 			// Report replicas that have had a startup problem for too long. This runs periodically, because
 			// the supervisor also sends ping events.
 			for name, tracker := range trackers {
-				for _, message := range tracker.overdueMessages(time.Now()) {
+				for _, message := range tracker.takeOverdueMessages(time.Now()) {
 					s.printer.printf("%s %s", name, message)
 				}
 			}

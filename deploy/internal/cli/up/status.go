@@ -60,9 +60,9 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 	return messages
 }
 
-// overdueMessages returns a message for each problem that has lasted for problemReportDelay and has not been
+// takeOverdueMessages returns a message for each problem that has lasted for problemReportDelay and has not been
 // reported yet.
-func (tracker *statusTracker) overdueMessages(now time.Time) (messages []string) {
+func (tracker *statusTracker) takeOverdueMessages(now time.Time) (messages []string) {
 	for name, problem := range tracker.problems {
 		if !problem.wasReported && now.Sub(problem.firstSeenAt) >= problemReportDelay {
 			problem.wasReported = true

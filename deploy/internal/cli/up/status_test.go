@@ -39,7 +39,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		{15, 1, oneReplica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
 		now := startedAt.Add(time.Duration(c.elapsedSeconds) * time.Second)
-		got := append(tracker.overdueMessages(now),
+		got := append(tracker.takeOverdueMessages(now),
 			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.desiredReplicas, Replicas: c.replicas}, now)...)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("after %d s: %q, want %q", c.elapsedSeconds, got, c.want)

@@ -29,8 +29,8 @@ func (s *session) findWarnings(ctx context.Context) []string {
 	)
 }
 
-// unprintedNotes returns the notes that it has not returned before.
-func (s *session) unprintedNotes(notes []string) []string {
+// takeUnprintedNotes returns the notes that it has not returned before.
+func (s *session) takeUnprintedNotes(notes []string) []string {
 	notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(s.printedNotes, note) })
 	s.printedNotes = append(s.printedNotes, notes...)
 	return notes

@@ -123,7 +123,7 @@ func (m *monitor) run() monitorResult {
 			var host string
 			var port int
 			now := time.Now()
-			host, port, err = m.findAddress(now)
+			host, port, err = m.updateAddress(now)
 			// Without a configured health check, the default path /health is tried. A port that seems not to
 			// speak HTTP is spared the probe, and its last error is reused.
 			if port != 0 && m.health.usesDefaultPath {
@@ -173,9 +173,9 @@ func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
 		m.health.check.Port == 0 && !m.needsForwarderProbe())
 }
 
-// findAddress returns the address to probe. That becomes the replica's address, unless the socket is only a
+// updateAddress returns the address to probe. That becomes the replica's address, unless the socket is only a
 // candidate that a probe must confirm first. It returns errNotListening if there is no address.
-func (m *monitor) findAddress(now time.Time) (host string, port int, err error) {
+func (m *monitor) updateAddress(now time.Time) (host string, port int, err error) {
 	m.candidateSocket = ports.Socket{}
 	if m.listeners == nil {
 		return m.host, m.port, nil
@@ -485,7 +485,7 @@ const (
 )
 
 // diagnoseNoPort explains to the user why the process has no address yet. It recomputes the explanation at
-// most once a second. It returns "" if the process has opened the expected port since findAddress looked.
+// most once a second. It returns "" if the process has opened the expected port since updateAddress looked.
 func (m *monitor) diagnoseNoPort(now time.Time) string {
 	if m.targetPortErr != nil {
 		return m.targetPortErr.Error()

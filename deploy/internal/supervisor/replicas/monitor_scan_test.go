@@ -22,7 +22,7 @@ func TestFailedScanKeepsDetectedAddress(t *testing.T) {
 		host:         "::1",
 		port:         3000,
 	}
-	if host, port, err := m.findAddress(time.Now()); host != "::1" || port != 3000 || err != nil {
+	if host, port, err := m.updateAddress(time.Now()); host != "::1" || port != 3000 || err != nil {
 		t.Errorf("got %s, %d, %v; want the detected address ::1, 3000", host, port, err)
 	}
 }
@@ -54,7 +54,7 @@ func TestDiagnosisOfPortThatOpensAfterTheScan(t *testing.T) {
 	} {
 		var sockets []ports.Socket
 		m := newSlowStartMonitor(t, &sockets)
-		_, _, err := m.findAddress(time.Now())
+		_, _, err := m.updateAddress(time.Now())
 		sockets = append(sockets, socket)
 		m.handleResult(time.Now(), err)
 		if got := m.replica.status.Detail; got != want {
