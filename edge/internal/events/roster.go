@@ -49,7 +49,7 @@ func (r *Roster) Run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		// The next hello makes up for a lost one.
-		_ = r.Publish(r.nextHello())
+		_ = r.Publish(r.takeHello())
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -59,8 +59,8 @@ func (r *Roster) Run(ctx context.Context) {
 	}
 }
 
-// nextHello returns the hello to publish now, and starts a new count of event calls.
-func (r *Roster) nextHello() *wire.EdgeHello {
+// takeHello returns the hello to publish now, and starts a new count of event calls.
+func (r *Roster) takeHello() *wire.EdgeHello {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.announcedCalls = r.eventCalls

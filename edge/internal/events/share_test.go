@@ -216,7 +216,7 @@ func TestSharesGoToEdgesWithFewerEvents(t *testing.T) {
 					}
 				}
 				for _, edge := range cluster.edges {
-					origin.opts.Roster.HandleHello(edge.publisher.opts.Roster.nextHello())
+					origin.opts.Roster.HandleHello(edge.publisher.opts.Roster.takeHello())
 				}
 				for i := range cluster.callsPerReplica {
 					cluster.callsPerReplica[i].Store(0)

@@ -27,7 +27,7 @@ func (a *API) handleCORS(
 	case a.PublicData && requestRoute.Family.IsData(), a.isPublicStreamAdministration(requestRoute.Family):
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
-		policy = a.strictCors(r, info, requestRoute)
+		policy = a.applyStrictCors(r, info, requestRoute)
 	default:
 		policy = a.corsPolicyOf(a.functionDecidingCORS(requestRoute), info)
 	}

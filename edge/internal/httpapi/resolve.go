@@ -91,7 +91,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 // error's title is the message that SlimFaas for .NET sends.
 func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	retryAfter, shouldReject := a.LoadShedder.ShouldReject(path)
+	retryAfter, shouldReject := a.LoadShedder.RejectIfShedding(path)
 	if shouldReject {
 		problem.Write(w, problem.Problem{
 			Type:       "urn:slimfaas:overloaded",

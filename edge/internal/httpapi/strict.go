@@ -71,8 +71,9 @@ func (a *API) isListedInOwnHosts(name, host string) bool {
 	return ok && slices.Contains(f.Spec().OwnHosts, function.NormalizeHost(host))
 }
 
-// strictCors returns the CORS policy for a request with an Origin header.
-func (a *API) strictCors(r *http.Request, info *RequestInfo, requestRoute route.Route) validate.Cors {
+// applyStrictCors returns the CORS policy for a request with an Origin header. If that allows a foreign origin, it
+// records the exemption in info.
+func (a *API) applyStrictCors(r *http.Request, info *RequestInfo, requestRoute route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
 	policy := intersectCors(a.functionsThatMustAllow(requestRoute, strictOriginsExemption{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {

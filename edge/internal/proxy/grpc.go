@@ -136,7 +136,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 	if outHeader["User-Agent"] == nil {
 		outHeader["User-Agent"] = []string{""} // suppresses Go's default
 	}
-	body, _ := x.replay.nextAttempt() // the first one is always possible
+	body, _ := x.replay.startAttempt() // the first one is always possible
 	for refusalCount := 0; ; {
 		if err := x.lease.UsePort(x.Port); err != nil {
 			return nil, err
@@ -153,7 +153,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 			return nil, err
 		}
 		var canReplay bool
-		body, canReplay = x.replay.nextAttempt()
+		body, canReplay = x.replay.startAttempt()
 		switch {
 		case dialErr != nil:
 			if err := x.failOver(dialErr, dialErr.Timeout()); err != nil {

@@ -38,9 +38,9 @@ func newReplayBody(source io.Reader, closeSource func()) *replayBody {
 	return b
 }
 
-// nextAttempt ends the current attempt, and returns a reader of the whole body. It returns false if too much of the
+// startAttempt ends the current attempt, and returns a reader of the whole body. It returns false if too much of the
 // body has been read.
-func (b *replayBody) nextAttempt() (io.ReadCloser, bool) {
+func (b *replayBody) startAttempt() (io.ReadCloser, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.isFinal {

@@ -12,7 +12,7 @@ func TestReplayBodyIsReadableAfterEarlyResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // fails if a read blocks
 		body := newReplayBody(strings.NewReader("message"), func() {})
-		attempt, _ := body.nextAttempt()
+		attempt, _ := body.startAttempt()
 		body.stopKeeping()
 		got, err := io.ReadAll(attempt)
 		if err != nil {

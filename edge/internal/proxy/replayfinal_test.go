@@ -11,7 +11,7 @@ import (
 func TestReplayBodyCanBeReadFirstAfterResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := newReplayBody(strings.NewReader("hello"), func() {})
-		attempt, _ := body.nextAttempt()
+		attempt, _ := body.startAttempt()
 		body.stopKeeping()
 		got, err := io.ReadAll(attempt)
 		if err != nil {

@@ -133,18 +133,18 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, mode leaseMod
 // replica refuses connections while another merely has a full TCP accept backlog, because waiting for the
 // latter is better.
 func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
-	best := f.bestAvailableReplica(skip)
+	best := f.pickAvailableReplica(skip)
 	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullAcceptBacklog() {
 		return nil
 	}
 	return best
 }
 
-// bestAvailableReplica returns an available replica, or nil. It prefers one that is not suspected of being
+// pickAvailableReplica returns an available replica, or nil. It prefers one that is not suspected of being
 // faulty, then the one with the fewest open calls relative to its slow-start weight, and breaks ties
 // round-robin. With more than maxReplicasForFullScan replicas, it compares only two random ones, unless
 // neither is available.
-func (f *Function) bestAvailableReplica(skip func(*Replica) bool) *Replica {
+func (f *Function) pickAvailableReplica(skip func(*Replica) bool) *Replica {
 	replicas := f.Replicas()
 	if len(replicas) == 0 {
 		return nil

@@ -103,16 +103,17 @@ func (c *startingCallers) remainingWait(now time.Time, addr netip.Addr, isLocal 
 	defer c.mu.Unlock()
 	switch {
 	case len(c.awaited) > 0:
-		return max(c.newestAt.Add(addressReportTimeout).Sub(now), c.firstSeenAt(now, addr).Add(lateStartTimeout).Sub(now))
+		firstSeenAt := c.recordRequest(now, addr)
+		return max(c.newestAt.Add(addressReportTimeout).Sub(now), firstSeenAt.Add(lateStartTimeout).Sub(now))
 	case isLocal:
-		return c.firstSeenAt(now, addr).Add(unannouncedStartTimeout).Sub(now)
+		return c.recordRequest(now, addr).Add(unannouncedStartTimeout).Sub(now)
 	}
 	return 0
 }
 
-// firstSeenAt notes a request from addr and returns the time of its first one, or zero if too many addresses are
+// recordRequest notes a request from addr and returns the time of its first one, or zero if too many addresses are
 // tracked. c.mu must be held.
-func (c *startingCallers) firstSeenAt(now time.Time, addr netip.Addr) time.Time {
+func (c *startingCallers) recordRequest(now time.Time, addr netip.Addr) time.Time {
 	isStale := func(_ netip.Addr, seen unknownAddress) bool { return now.Sub(seen.lastSeenAt) > unknownAddressTTL }
 	if now.Sub(c.prunedAt) > unknownAddressTTL {
 		maps.DeleteFunc(c.unknown, isStale)

@@ -110,7 +110,7 @@ func (w *Waker) startServing(q *waitQueue) bool {
 	return true
 }
 
-func (w *Waker) queueFor(f *replica.Function) *waitQueue {
+func (w *Waker) getOrCreateQueue(f *replica.Function) *waitQueue {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := w.queues[f]
@@ -206,7 +206,7 @@ func (w *Waker) acquire(
 	// If the function limits its concurrent calls, ask the queue for concurrency slots. This must follow
 	// BeginPending, because the pending count determines how many are requested.
 	f.RequestSlots()
-	return w.waitForLease(ctx, w.queueFor(f), request, timeout)
+	return w.waitForLease(ctx, w.getOrCreateQueue(f), request, timeout)
 }
 
 // ReservePending counts a request against the limit on pending requests over all functions, until release is
@@ -278,7 +278,7 @@ func (w *Waker) EstimateRemaining(f *replica.Function) (timeLeft time.Duration, 
 
 // TypicalStartDuration returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
 func (w *Waker) TypicalStartDuration(f *replica.Function) time.Duration {
-	q := w.queueFor(f)
+	q := w.getOrCreateQueue(f)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.startEstimator.typicalDuration
@@ -292,7 +292,7 @@ func (w *Waker) Wake(f *replica.Function) {
 		return
 	}
 	f.Load().RecordActivity()
-	q := w.queueFor(f)
+	q := w.getOrCreateQueue(f)
 	q.mu.Lock()
 	q.explicitWakeDeadline = time.Now().Add(explicitWakeTimeout)
 	q.mu.Unlock()
@@ -309,7 +309,7 @@ func (w *Waker) ExpectRetry(f *replica.Function, delay time.Duration) {
 	if !until.After(now) {
 		return
 	}
-	q := w.queueFor(f)
+	q := w.getOrCreateQueue(f)
 	q.mu.Lock()
 	if until.After(q.keepAwakeUntil) {
 		q.keepAwakeUntil = until

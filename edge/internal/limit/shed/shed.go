@@ -117,8 +117,8 @@ func (s *Shedder) recordSample(usagePercent float64) {
 	}
 }
 
-// ShouldReject reports whether a request for path must be rejected now, and counts the rejection.
-func (s *Shedder) ShouldReject(path string) (retryAfter time.Duration, reject bool) {
+// RejectIfShedding reports whether a request for path must be rejected now, and counts the rejection.
+func (s *Shedder) RejectIfShedding(path string) (retryAfter time.Duration, reject bool) {
 	if s == nil || !s.isShedding.Load() {
 		return 0, false
 	}

@@ -24,14 +24,14 @@ func TestSheddingHasHysteresis(t *testing.T) {
 		wantRejected bool
 	}{{79.9, false}, {80, true}, {70, true}, {60.1, true}, {60, false}, {70, false}, {100, true}, {0, false}} {
 		s.recordSample(step.percent)
-		retryAfter, rejected := s.ShouldReject("/function/f")
+		retryAfter, rejected := s.RejectIfShedding("/function/f")
 		if rejected != step.wantRejected {
-			t.Errorf("ShouldReject() at %v %% CPU = %t, want %t", step.percent, rejected, step.wantRejected)
+			t.Errorf("RejectIfShedding() at %v %% CPU = %t, want %t", step.percent, rejected, step.wantRejected)
 		}
 		if rejected && retryAfter != 5*time.Second {
-			t.Errorf("retry delay of ShouldReject() at %v %% CPU = %v, want 5s", step.percent, retryAfter)
+			t.Errorf("retry delay of RejectIfShedding() at %v %% CPU = %v, want 5s", step.percent, retryAfter)
 		}
-		if _, rejected := s.ShouldReject("/HEALTH"); rejected {
+		if _, rejected := s.RejectIfShedding("/HEALTH"); rejected {
 			t.Errorf("at %v %% an excluded path is refused", step.percent)
 		}
 	}
@@ -42,7 +42,7 @@ func TestSheddingHasHysteresis(t *testing.T) {
 		t.Errorf("%d requests rejected, want 4", s.RejectedCount())
 	}
 	var nilShedder *Shedder
-	if _, rejected := nilShedder.ShouldReject("/"); rejected || nilShedder.RejectedCount() != 0 {
+	if _, rejected := nilShedder.RejectIfShedding("/"); rejected || nilShedder.RejectedCount() != 0 {
 		t.Error("a nil Shedder rejected a request")
 	}
 }
