@@ -143,9 +143,9 @@ func (r *readerTracker) endRead(seq uint64, readToEnd bool, now time.Time) {
 	r.updateFile(seq, func(file *fileReaders) { file.openStreams-- })
 }
 
-// filesInUse returns the sequence numbers of the files that have open streams or expected readers, and
+// pruneAndListInUse returns the sequence numbers of the files that have open streams or expected readers, and
 // deletes the entries of the others.
-func (r *readerTracker) filesInUse(now time.Time) map[uint64]bool {
+func (r *readerTracker) pruneAndListInUse(now time.Time) map[uint64]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	inUse := make(map[uint64]bool, len(r.bySeq))

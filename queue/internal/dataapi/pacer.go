@@ -31,9 +31,9 @@ func (p *expiryPacer) recordChange() { p.changesSinceLastBatch.Add(1) }
 // recordStoreFull notes that a write has found the store full.
 func (p *expiryPacer) recordStoreFull(now time.Time) { p.lastFullUnixMs.Store(now.UnixMilli()) }
 
-// nextBatchSize returns the size of the next batch, which is large enough to keep up with the writes since
-// the previous batch.
-func (p *expiryPacer) nextBatchSize(now time.Time) uint32 {
+// startBatch returns the size of the next batch, which is large enough to keep up with the writes since
+// the previous batch, and starts a new count of writes.
+func (p *expiryPacer) startBatch(now time.Time) (size uint32) {
 	changes := p.changesSinceLastBatch.Swap(0)
 	if now.Sub(time.UnixMilli(p.lastFullUnixMs.Load())).Abs() < fastExpiryPeriod {
 		return maxExpireBatchSize

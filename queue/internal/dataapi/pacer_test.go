@@ -17,7 +17,7 @@ func TestExpiryIsSlowUnlessWritesNeedSpace(t *testing.T) {
 		for range writeCount {
 			pacer.recordChange()
 		}
-		if got := pacer.nextBatchSize(now.Add(elapsed)); got != want {
+		if got := pacer.startBatch(now.Add(elapsed)); got != want {
 			t.Errorf("%s: batch size %d, want %d", scenario, got, want)
 		}
 	}

@@ -101,7 +101,7 @@ func TestFileIsInUseWhileReadersAreOpenOrExpected(t *testing.T) {
 	now := time.Unix(1000, 0)
 	checkInUse := func(scenario string, elapsed time.Duration, want bool) {
 		t.Helper()
-		if got := tracker.filesInUse(now.Add(elapsed))[7]; got != want {
+		if got := tracker.pruneAndListInUse(now.Add(elapsed))[7]; got != want {
 			t.Errorf("%s: in use is %t", scenario, got)
 		}
 	}

@@ -79,7 +79,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		})
 		now := time.Now()
 		// Look up the readers after viewState, so that one that saw a file before it was retired is counted.
-		inUse := s.readers.filesInUse(now)
+		inUse := s.readers.pruneAndListInUse(now)
 		var commands []*wire.DataCommand
 		for _, seq := range retiredFiles {
 			if !inUse[seq] && !now.Before(freeNotBefore) && len(commands) < maxFilesFreedPerEntry {
@@ -91,7 +91,8 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		case hasExpiry && nextExpiryUnixMs <= now.UnixMilli():
 			// Expire is the maximum number of items to remove. s.pacer keeps it small unless writes need the
 			// space.
-			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pacer.nextBatchSize(now)}})
+			batchSize := s.pacer.startBatch(now)
+			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: batchSize}})
 		// Nothing has expired, but there are files to free.
 		case freeCount > 0:
 		case len(retiredFiles) > 0 && (!hasExpiry || nextExpiryUnixMs > now.Add(retryInterval).UnixMilli()):

@@ -152,9 +152,9 @@ func (m *Machine) hasCall(id raftcmd.ID) bool {
 	return ok
 }
 
-// findForUpdate returns a call that is about to change. It first moves the call out of the backlog if
+// loadForUpdate returns a call that is about to change. It first moves the call out of the backlog if
 // necessary.
-func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
+func (m *Machine) loadForUpdate(id raftcmd.ID) (*call, bool) {
 	if c, ok := m.callsOutsideBacklog[id]; ok {
 		return c, true
 	}

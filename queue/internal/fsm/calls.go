@@ -91,7 +91,7 @@ func (a *applier) addCall(id raftcmd.ID, function string) *call {
 // process), which sends the request. The entry's log index becomes the attempt's fence, the fencing token
 // that the Finish command must present.
 func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
-	target, ok := a.findForUpdate(cmd.ID)
+	target, ok := a.loadForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
@@ -122,7 +122,7 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 // finishAttempt records the outcome of the attempt that cmd.Fence identifies. Depending on the outcome, the
 // call finishes, awaits its callback or gets another attempt.
 func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
-	target, ok := a.findForUpdate(cmd.ID)
+	target, ok := a.loadForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
@@ -191,7 +191,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 }
 
 func (a *applier) cancelCall(cmd raftcmd.Cancel) Result {
-	target, ok := a.findForUpdate(cmd.ID)
+	target, ok := a.loadForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
@@ -204,7 +204,7 @@ func (a *applier) cancelCall(cmd raftcmd.Cancel) Result {
 
 // expireCall turns a queued or delayed call into a dead letter without another attempt.
 func (a *applier) expireCall(cmd raftcmd.Expire) Result {
-	target, ok := a.findForUpdate(cmd.ID)
+	target, ok := a.loadForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}

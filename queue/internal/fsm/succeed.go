@@ -6,7 +6,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // is the HTTP status to record. The result is NotFound if the call has never been attempted or has already
 // finished, and otherwise the zero Result, which means OK.
 func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
-	c, ok := e.applier.findForUpdate(id)
+	c, ok := e.applier.loadForUpdate(id)
 	if !ok || !c.toCall().IsUnfinishedAndAttempted(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}
 	}

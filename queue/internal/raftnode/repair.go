@@ -30,8 +30,8 @@ type damageTracker struct {
 	missingSince map[string]time.Time
 }
 
-// isStillMissing records that a key was not found, and reports whether that has lasted for missingGracePeriod.
-func (d *damageTracker) isStillMissing(key []byte) bool {
+// recordMissing records that a key was not found, and reports whether that has lasted for missingGracePeriod.
+func (d *damageTracker) recordMissing(key []byte) (isOverdue bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.missingSince == nil || len(d.missingSince) >= maxMissingKeys {
@@ -57,7 +57,7 @@ func (n *Node) recoverRead(err error, key []byte, read func() ([]byte, error)) (
 		var payload []byte
 		n.applier.commitMu.Lock()
 		payload, err = read()
-		if errors.Is(err, statestore.ErrNotFound) && n.damage.isStillMissing(key) {
+		if errors.Is(err, statestore.ErrNotFound) && n.damage.recordMissing(key) {
 			if name := n.itemNames([][]byte{key})[string(key)]; name != "" {
 				err = fmt.Errorf("%s is missing: %w", name, statestore.ErrDamaged)
 			}

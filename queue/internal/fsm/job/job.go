@@ -196,7 +196,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 		Job:          c.GetJob(),
 		RequestSeq:   e.PutPayload(c.GetRequest()),
 		State:        wire.JobRunState_JOB_RUN_STATE_QUEUED,
-		Place:        s.nextRunPosition(e),
+		Place:        s.allocRunPosition(e),
 		QueuedUnixMs: e.NowUnixMs(),
 		CallerKind:   c.GetCallerKind(),
 	}
@@ -217,9 +217,9 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 // number of commands in an entry, because each command can submit a run.
 const maxRunsPerEntry = 1 << 12
 
-// nextRunPosition returns the position of a new run. It depends only on the log entry, so a node that has
+// allocRunPosition returns the position of a new run. It depends only on the log entry, so a node that has
 // dropped all earlier runs computes the same value.
-func (s *State) nextRunPosition(e *fsm.Entry) uint64 {
+func (s *State) allocRunPosition(e *fsm.Entry) uint64 {
 	if e.Index() != s.lastSubmitIndex {
 		s.lastSubmitIndex, s.runsInEntry = e.Index(), 0
 	}

@@ -97,7 +97,7 @@ func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		log.writeMu.Lock()
-		s, err := log.nextSegment(4, smallSegmentSize)
+		s, err := log.allocSegment(4, smallSegmentSize)
 		log.writeMu.Unlock()
 		if err != nil || !s.reused {
 			t.Fatalf("%v, of a used file: %t", err, s.reused)

@@ -286,7 +286,7 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 			}
 		}
 		var err error
-		if s, err = l.nextSegment(first, max(l.segmentSize, segmentHeaderSize+totalSize)); err != nil {
+		if s, err = l.allocSegment(first, max(l.segmentSize, segmentHeaderSize+totalSize)); err != nil {
 			return err
 		}
 		if err := l.newestStore.Store(first); err != nil {
@@ -359,8 +359,8 @@ func (l *Log) markFailed(err error) error {
 	return fmt.Errorf("%w: %w", ErrFailed, err)
 }
 
-// nextSegment returns a new segment, reusing a spare file if possible. The caller holds writeMu.
-func (l *Log) nextSegment(first uint64, size int64) (*segment, error) {
+// allocSegment returns a new segment, reusing a spare file if possible. The caller holds writeMu.
+func (l *Log) allocSegment(first uint64, size int64) (*segment, error) {
 	if n := len(l.spares); n > 0 && size == l.segmentSize {
 		spare := l.spares[n-1]
 		l.spares = l.spares[:n-1]
