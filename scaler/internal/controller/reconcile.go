@@ -74,7 +74,7 @@ func (t *leaderTerm) reconcile(
 ) (nextPassAt time.Time, refreshQueueState bool) {
 	workloads := t.Workloads.Snapshot()
 	scaleDownBlocker := t.scaleDownBlocker(now, workloads)
-	functions := t.decisionInputs(now, workloads, scaleDownBlocker)
+	functions := t.updateDecisionInputs(now, workloads, scaleDownBlocker)
 	t.jobs.addTo(functions)
 	t.addWakeGroupInputs(now, workloads, functions)
 	evaluator := decide.NewEvaluator(now, functions)
@@ -175,9 +175,9 @@ func earliestAfter(a, b, now time.Time) time.Time {
 	return a
 }
 
-// decisionInputs gathers the inputs for package decide, sorted by function name. scaleDownBlocker is why
-// nothing may scale down now, or "".
-func (t *leaderTerm) decisionInputs(
+// updateDecisionInputs gathers the inputs for package decide, sorted by function name, and updates t.states.
+// scaleDownBlocker is why nothing may scale down now, or "".
+func (t *leaderTerm) updateDecisionInputs(
 	now time.Time, workloads *workload.Snapshot, scaleDownBlocker string,
 ) []*decide.Function {
 	loads := t.EdgeLoads.ByFunction()
@@ -270,7 +270,7 @@ func (t *leaderTerm) decisionInputs(
 		input.StartTimeout = fn.StartTimeout
 		input.CallTimeout = callTimeout(fn)
 		input.ForcedToSleepAt = st.forcedToSleepAt
-		input.AutoscalerInputs = t.scalingInputs(now, st, input, scaleDownBlocker)
+		input.AutoscalerInputs = t.prepareScalingInputs(now, st, input, scaleDownBlocker)
 		t.updateActivity(now, fn, st, calls)
 		inputs = append(inputs, input)
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
-// scalingInputs returns the autoscaler's inputs for f. A non-empty incompleteReason says why the call counts
-// may be too low. The result is nil if f has neither a scaling target nor metric triggers, or sleeps and can
-// be woken only by a call.
-func (t *leaderTerm) scalingInputs(
+// prepareScalingInputs returns the autoscaler's inputs for f, and creates, resets or drops its history. A non-empty
+// incompleteReason says why the call counts may be too low. The result is nil if f has neither a scaling target nor
+// metric triggers, or sleeps and can be woken only by a call.
+func (t *leaderTerm) prepareScalingInputs(
 	now time.Time, st *functionState, f *decide.Function, incompleteReason string,
 ) *decide.AutoscalerInputs {
 	rules := f.Spec.Scale

@@ -147,7 +147,7 @@ type groupPass struct {
 
 // plan updates the group and adds the Turn of each member to turns.
 func (p *groupPass) plan(turns map[string]Turn) {
-	holder := p.findHolder()
+	holder := p.updateHolder()
 	waiters := p.updateWaiters(holder)
 	var mayStart bool
 	var reevaluateAt time.Time
@@ -199,9 +199,9 @@ func (p *groupPass) plan(turns map[string]Turn) {
 	}
 }
 
-// findHolder returns the member that holds the group, or nil, and begins or ends the turn accordingly. If several
+// updateHolder returns the member that holds the group, or nil, and begins or ends the turn accordingly. If several
 // members run, it prefers one that cannot be stopped, then one that is not stopping, then the previous holder.
-func (p *groupPass) findHolder() *Member {
+func (p *groupPass) updateHolder() *Member {
 	if p.turn.holder != "" && !p.hasMember(p.turn.holder) {
 		p.formerHolder = p.turn.holder
 		p.leftAt = p.ev.now

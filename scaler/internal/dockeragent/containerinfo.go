@@ -95,7 +95,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
 	}
-	info.findAddress(networks)
+	info.setAddress(networks)
 	info.choosePort()
 	info.readHealth()
 	info.checkNetworkOwner()

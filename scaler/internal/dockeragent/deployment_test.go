@@ -485,7 +485,7 @@ func TestCopiedFilesHoldOnlyContainersThatHaveNeverRun(t *testing.T) {
 		w.planner.HasPort = true
 		w.planner.Scale(time.Now(), 2, nil)
 		p.updateHolds(time.Now(), w)
-		if actions, _ := w.planner.NextActions(time.Now()); len(actions) != 2 {
+		if actions, _ := w.planner.BeginActions(time.Now()); len(actions) != 2 {
 			p.t.Errorf("actions = %+v, want a start and a clone", actions)
 		}
 	})

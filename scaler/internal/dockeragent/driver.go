@@ -266,7 +266,7 @@ func (d *Driver) reconcile(w *workload) {
 	deadlines := d.updateHolds(now, w)
 	w.deploymentNeed = compose.Need{}
 	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
-		actions, nextActionAt := w.planner.NextActions(now)
+		actions, nextActionAt := w.planner.BeginActions(now)
 		for _, a := range actions {
 			d.startAction(w, a)
 		}

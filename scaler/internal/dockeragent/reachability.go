@@ -19,8 +19,8 @@ const (
 	unreachableWithoutPort = "it uses another container's network and has no " + function.AnnotationPort
 )
 
-// findAddress sets the address from the first network shared with the edges, or the reason why there is none.
-func (info *containerInfo) findAddress(networks []string) {
+// setAddress sets the address from the first network shared with the edges, or the reason why there is none.
+func (info *containerInfo) setAddress(networks []string) {
 	holder := cmp.Or(info.networkOwner, info.inspected)
 	addresses, isAttached := engine.AddressesOnNetworks(holder, networks)
 	switch {

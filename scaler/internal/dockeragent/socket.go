@@ -38,8 +38,8 @@ func (m *socketMonitor) recordConnected(resolverID string, hasRestartPolicy bool
 	*m = socketMonitor{log: m.log, hasRestartPolicy: hasRestartPolicy, oldResolverID: resolverID}
 }
 
-// shouldExit is called after each failed attempt to reach the engine.
-func (m *socketMonitor) shouldExit(now time.Time, isSocketDeleted bool, resolverID string) bool {
+// recordFailure notes a failed attempt to reach the engine, and reports whether the agent should exit.
+func (m *socketMonitor) recordFailure(now time.Time, isSocketDeleted bool, resolverID string) (shouldExit bool) {
 	if resolverID != m.resolverID {
 		m.resolverID = resolverID
 		m.resolverSince = now

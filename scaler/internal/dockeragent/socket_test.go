@@ -34,7 +34,7 @@ func TestAgentExitsOnlyWhenNewEngineWillRestartIt(t *testing.T) {
 			if letter == ' ' {
 				resolverID = ""
 			}
-			if monitor.shouldExit(time.Unix(int64(second), 0), c.isSocketDeleted, resolverID) {
+			if monitor.recordFailure(time.Unix(int64(second), 0), c.isSocketDeleted, resolverID) {
 				exitAt = second
 				break
 			}

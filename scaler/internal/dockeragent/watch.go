@@ -49,7 +49,8 @@ func (d *Driver) Run(ctx context.Context) error {
 	defer d.wg.Wait()
 	return engine.FollowWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
 		d.handleDisconnect()
-		if d.socket.shouldExit(time.Now(), isDeletedSocket(d.engine.API().DaemonHost()), readResolverID()) {
+		shouldExit := d.socket.recordFailure(time.Now(), isDeletedSocket(d.engine.API().DaemonHost()), readResolverID())
+		if shouldExit {
 			d.saveState(time.Now())
 			stop(errSocketReplaced)
 		}

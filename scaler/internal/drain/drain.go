@@ -195,7 +195,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 		}
 		return next, Publish, "the function table to be published"
 	}
-	waitingFor, edgeListIsFresh := next.findStoppable(in)
+	waitingFor, edgeListIsFresh := next.updateStoppable(in)
 	hasIdleVictim := next.anyVictim(func(v *victimState) bool { return !v.idleSince.IsZero() })
 	switch {
 	case waitingFor != "" && (in.StopAllAtOnce || !hasIdleVictim):
@@ -278,10 +278,10 @@ func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 	return spared
 }
 
-// findStoppable sets d.Stoppable, d.RemainingReplicas and since when each victim is idle.
+// updateStoppable sets d.Stoppable, d.RemainingReplicas and since when each victim is idle.
 // waitingFor describes what the first busy victim is waiting for. edgeListIsFresh is false if the live edges
 // must be reread before some victim may stop.
-func (d *Drain) findStoppable(in Input) (waitingFor string, edgeListIsFresh bool) {
+func (d *Drain) updateStoppable(in Input) (waitingFor string, edgeListIsFresh bool) {
 	edgeListIsFresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.StartedAt)
 	sorted := slices.Clone(d.Victims)
 	if in.StopsByOrdinal {

@@ -222,7 +222,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		plan.Dependencies[function] = t.listedName(jobs, name)
 	}
 	t.SetDependencies(plan.Dependencies)
-	t.waits = t.describeWaits(input, plan)
+	t.waits = t.trackWaits(input, plan)
 	t.logVanishedRuns(jobs, plan.ToRetryStart)
 	if err := t.executePlan(ctx, epoch, plan, input, records); err != nil {
 		return 0, err

@@ -14,9 +14,9 @@ import (
 // maxWaitReasonBytes keeps the request for work small.
 const maxWaitReasonBytes = 1000
 
-// describeWaits says, for each job, why its oldest run that has not started is waiting, and lists the runs that have
+// trackWaits says, for each job, why its oldest run that has not started is waiting, and lists the runs that have
 // started but are not running. The queue decides from that whether a schedule is failing.
-func (t *leaderTerm) describeWaits(in PlanInput, plan Plan) (waits []*wire.JobWait) {
+func (t *leaderTerm) trackWaits(in PlanInput, plan Plan) (waits []*wire.JobWait) {
 	t.mu.Lock()
 	maps.DeleteFunc(t.startErrors, func(name, _ string) bool {
 		return !slices.ContainsFunc(plan.ToRetryStart, func(run Run) bool { return run.Name == name })

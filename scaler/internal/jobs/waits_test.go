@@ -62,7 +62,7 @@ func TestWaitOfOldestUnstartedRunIsReported(t *testing.T) {
 			startErrors: map[string]string{"a": c.startError},
 		}
 		got := ""
-		for _, wait := range term.describeWaits(in, NewPlan(in)) {
+		for _, wait := range term.trackWaits(in, NewPlan(in)) {
 			got += fmt.Sprint(wait.GetExpected(), " ", wait.GetReason())
 		}
 		if strings.TrimSpace(got) != c.want {
@@ -105,7 +105,7 @@ func TestWaitForNextAttemptIsMeasured(t *testing.T) {
 		offset, _ := time.ParseDuration(step.at)
 		in := PlanInput{Now: now.Add(offset), Runs: []Run{run}, ObservedRuns: map[string]orchestrator.Run{"a": step.observed}}
 		got := ""
-		for _, wait := range term.describeWaits(in, NewPlan(in)) {
+		for _, wait := range term.trackWaits(in, NewPlan(in)) {
 			got += fmt.Sprint(time.Duration(wait.GetWaitedMs())*time.Millisecond, " ", wait.GetReason())
 			if wait.GetExpected() {
 				got += "expected"

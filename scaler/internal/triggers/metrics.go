@@ -89,7 +89,7 @@ func (m *functionMetrics) compileTriggers(f *workload.Function) {
 		compiled := compiledTrigger{Trigger: trigger}
 		compiled.query, compiled.compileErr = compileQuery(trigger.Query, f.Name, f.Namespace)
 		if compiled.compileErr == nil {
-			m.jobFor(trigger.Source).addQuery(compiled.query, trigger.Source != "")
+			m.getOrCreateJob(trigger.Source).addQuery(compiled.query, trigger.Source != "")
 		}
 		m.triggers = append(m.triggers, compiled)
 	}
@@ -112,7 +112,7 @@ func (m *functionMetrics) snapshot() metricsSnapshot {
 	return s
 }
 
-func (m *functionMetrics) jobFor(source string) *scrapeJob {
+func (m *functionMetrics) getOrCreateJob(source string) *scrapeJob {
 	job := m.jobs[source]
 	if job == nil {
 		job = &scrapeJob{

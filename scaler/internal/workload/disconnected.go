@@ -75,9 +75,9 @@ func (d *disconnectedFunctions) put(record *wire.WorkerFunction) bool {
 	return true
 }
 
-// expiredNames returns the names whose records have expired. It reads all records only when one of them may
+// takeExpiredNames returns the names whose records have expired. It reads all records only when one of them may
 // have.
-func (d *disconnectedFunctions) expiredNames(nowUnixMs int64) (names []string) {
+func (d *disconnectedFunctions) takeExpiredNames(nowUnixMs int64) (names []string) {
 	if nowUnixMs == 0 || nowUnixMs < d.nextExpiryUnixMs {
 		return nil
 	}

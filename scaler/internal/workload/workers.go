@@ -58,7 +58,7 @@ func (s *Set) applyWorkerList(list *wire.WatchWorkersResponse) (changed bool) {
 	for _, record := range list.GetFunctions() {
 		changed = s.putWorkerFunction(record, workers[record.GetName()]) || changed
 	}
-	for _, name := range slices.Concat(removed, s.disconnected.expiredNames(list.GetNowUnixMs())) {
+	for _, name := range slices.Concat(removed, s.disconnected.takeExpiredNames(list.GetNowUnixMs())) {
 		delete(s.workerFunctions, name)
 		delete(s.disconnected.records, name)
 		s.disconnected.markChanged(name)

@@ -45,14 +45,14 @@ func (t *Tracker) recordServiceEvent(now time.Time, e Event) {
 	s := t.containers[e.ID]
 	switch e.Action {
 	case "create":
-		t.firstStartOf(e.ID).isWatched = true
+		t.trackFirstStart(e.ID).isWatched = true
 	case "extract-to-dir":
 		if first := t.firstStarts[e.ID]; first != nil && !first.hasStarted {
 			first.copiedAt = now
 			t.rememberCopy(KeyOf(e.Attributes), e.ID, e.At)
 		}
 	case "start":
-		t.firstStartOf(e.ID).hasStarted = true
+		t.trackFirstStart(e.ID).hasStarted = true
 	case "kill":
 		if s != nil && e.IsStopSignal && !s.isStoppedByAgent && e.At.After(s.startedAt) {
 			t.markAbandoned(now, s.Project)
@@ -65,7 +65,7 @@ func (t *Tracker) recordServiceEvent(now time.Time, e Event) {
 	}
 }
 
-func (t *Tracker) firstStartOf(id string) *firstStart {
+func (t *Tracker) trackFirstStart(id string) *firstStart {
 	if t.firstStarts[id] == nil {
 		t.firstStarts[id] = &firstStart{}
 	}

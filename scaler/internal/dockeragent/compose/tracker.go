@@ -122,7 +122,7 @@ func (t *Tracker) update(at time.Time, c Container) {
 		t.resumeDependents(s)
 	}
 	if c.Kind == Service && c.HasNeverRun {
-		t.firstStartOf(c.id)
+		t.trackFirstStart(c.id)
 	}
 	if c != before {
 		t.remember(s)

@@ -17,10 +17,10 @@ const (
 	minTimeSavedByKill = time.Second
 )
 
-// NextActions returns the actions to send to the engine now, and the latest time at which to call NextActions
+// BeginActions returns the actions to send to the engine now, and the latest time at which to call BeginActions
 // again, or zero if there is none. Each action counts as in progress until it is passed to
 // RecordActionResult.
-func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time.Time) {
+func (f *Function) BeginActions(now time.Time) (actions []Action, nextCallAt time.Time) {
 	f.replaceStaleClones()
 	for _, ctr := range f.originals() {
 		// A tool is recreating this container and is about to remove it, which would fail if it were

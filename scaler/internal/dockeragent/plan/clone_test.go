@@ -6,7 +6,7 @@ import "testing"
 func TestCloneStartsOnlyAfterItsCreationHasFinished(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").scale(2)
-	creations, _ := sim.function.NextActions(sim.now)
+	creations, _ := sim.function.BeginActions(sim.now)
 	sim.containers["clone2"] = &Container{
 		ID:            "clone2",
 		IsClone:       true,

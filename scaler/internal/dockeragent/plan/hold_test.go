@@ -97,8 +97,8 @@ func TestCompose1GetsTimeToRenameStoppedContainer(t *testing.T) {
 	sim := newSimulation(t).createAndStartByUser("a")
 	sim.containers["a"].IsFromCompose1 = true
 	sim.exit("a", 0, true).scale(1).advance(delayAfterCompose1Stop - 1).expectReplicasAndActions(1)
-	if actions, _ := sim.function.NextActions(sim.now.Add(1)); len(actions) != 1 || !actions[0].FollowsUserStop {
-		t.Errorf("NextActions() = %+v, want a start that follows a stop by the user", actions)
+	if actions, _ := sim.function.BeginActions(sim.now.Add(1)); len(actions) != 1 || !actions[0].FollowsUserStop {
+		t.Errorf("BeginActions() = %+v, want a start that follows a stop by the user", actions)
 	}
 }
 
@@ -114,12 +114,12 @@ func TestWakeThatMeetsCompose1IsUndoneQuickly(t *testing.T) {
 		old.StopTimeout = 10 * time.Second
 		sim.observe("a")
 		sim.create("b", "a")
-		if actions, _ := sim.function.NextActions(sim.now); len(actions) != 1 || actions[0].Kind != Stop {
-			t.Fatalf("NextActions() = %+v, want a stop of the old container", actions)
+		if actions, _ := sim.function.BeginActions(sim.now); len(actions) != 1 || actions[0].Kind != Stop {
+			t.Fatalf("BeginActions() = %+v, want a stop of the old container", actions)
 		}
-		actions, _ := sim.function.NextActions(sim.now)
+		actions, _ := sim.function.BeginActions(sim.now)
 		if isKilled := len(actions) == 1 && actions[0].Kind == Kill; isKilled == needsGracePeriod {
-			t.Errorf("with NeedsGracePeriod %v, NextActions() = %+v, want a kill only without", needsGracePeriod, actions)
+			t.Errorf("with NeedsGracePeriod %v, BeginActions() = %+v, want a kill only without", needsGracePeriod, actions)
 		}
 	}
 }

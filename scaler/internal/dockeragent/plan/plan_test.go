@@ -91,7 +91,7 @@ func (sim *simulation) remove(id string) *simulation {
 func (sim *simulation) advance(d time.Duration) *simulation {
 	endAt := sim.now.Add(d)
 	for {
-		actions, next := sim.function.NextActions(sim.now)
+		actions, next := sim.function.BeginActions(sim.now)
 		for _, a := range actions {
 			sim.execute(a)
 		}
@@ -393,23 +393,23 @@ func TestServersRestartAfterEngineRestart(t *testing.T) {
 func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").scale(0)
-	actions, _ := sim.function.NextActions(sim.now)
+	actions, _ := sim.function.BeginActions(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
-		t.Fatalf("NextActions() after scaling to 0 = %v, want one Stop", actions)
+		t.Fatalf("BeginActions() after scaling to 0 = %v, want one Stop", actions)
 	}
 	sim.now = sim.now.Add(2 * time.Second)
 	sim.scale(1)
-	if earlyActions, next := sim.function.NextActions(sim.now); len(earlyActions) != 0 ||
+	if earlyActions, next := sim.function.BeginActions(sim.now); len(earlyActions) != 0 ||
 		!next.Equal(sim.now.Add(earlyKillDelay)) {
-		t.Fatalf("NextActions() at the wake = %v, %v, want no action until %v",
+		t.Fatalf("BeginActions() at the wake = %v, %v, want no action until %v",
 			earlyActions, next, sim.now.Add(earlyKillDelay))
 	}
 	sim.now = sim.now.Add(earlyKillDelay)
-	if kill, _ := sim.function.NextActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
-		t.Fatalf("NextActions() after earlyKillDelay = %v, want one Kill", kill)
+	if kill, _ := sim.function.BeginActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
+		t.Fatalf("BeginActions() after earlyKillDelay = %v, want one Kill", kill)
 	}
-	if laterActions, _ := sim.function.NextActions(sim.now.Add(time.Second)); len(laterActions) != 0 {
-		t.Fatalf("NextActions() during the kill = %v, want none", laterActions)
+	if laterActions, _ := sim.function.BeginActions(sim.now.Add(time.Second)); len(laterActions) != 0 {
+		t.Fatalf("BeginActions() during the kill = %v, want none", laterActions)
 	}
 	sim.containers["a"].Status, sim.containers["a"].ExitedAt, sim.containers["a"].ExitCode = Exited, sim.now, 137
 	sim.observe("a")
@@ -444,7 +444,7 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").scale(0).advance(0).expectReplicasAndActions(0, "stop a").scale(1)
-	actions, _ := sim.function.NextActions(sim.now)
+	actions, _ := sim.function.BeginActions(sim.now)
 	sim.function.RecordActionResult(sim.now, actions[0], "port is already allocated")
 	if r := sim.function.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
 		t.Errorf("Replicas() after a failed start = %+v, want the first Waiting with the detail %q",
@@ -518,13 +518,13 @@ func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 		f.RecordDieEvent("a", exitedAt)
 		f.Observe(exitedAt, c, CauseUnknown, false)
 		f.RecordCleanupEvent(exitedAt, "a", exitedAt.Add(time.Millisecond))
-		if actions, _ := f.NextActions(exitedAt.Add(time.Second)); len(actions) > 0 {
+		if actions, _ := f.BeginActions(exitedAt.Add(time.Second)); len(actions) > 0 {
 			t.Errorf("did not wait for the second cleanup event: %+v", actions)
 		}
 		if stopRequested {
 			f.RecordCleanupEvent(exitedAt.Add(time.Second), "a", exitedAt.Add(time.Second))
 		}
-		if actions, _ := f.NextActions(exitedAt.Add(maxPodmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
+		if actions, _ := f.BeginActions(exitedAt.Add(maxPodmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
 			(len(actions) == 0) != stopRequested {
 			t.Errorf("stop requested: %v; StoppedByUser: %v; actions: %+v", stopRequested, f.StoppedByUser(), actions)
 		}
@@ -542,7 +542,7 @@ func TestCrashBeforeFirstObservationIsRestarted(t *testing.T) {
 	c.Status, c.StartedAt, c.ExitedAt, c.ExitCode = Exited, at, at.Add(time.Millisecond), 1
 	f.RecordDieEvent("a", c.ExitedAt)
 	f.Observe(at, c, CauseUnknown, false)
-	if actions, _ := f.NextActions(at.Add(time.Second)); len(actions) != 1 || actions[0].Kind != Start {
+	if actions, _ := f.BeginActions(at.Add(time.Second)); len(actions) != 1 || actions[0].Kind != Start {
 		t.Errorf("actions = %+v, want one start", actions)
 	}
 }
@@ -560,7 +560,7 @@ func TestStoppingContainerGetsNoCalls(t *testing.T) {
 		StopTimeout: 10 * time.Second,
 	}, CauseUnknown, true)
 	f.Scale(at, 0, nil)
-	if actions, _ := f.NextActions(at); len(actions) != 1 || actions[0].Kind != Stop {
+	if actions, _ := f.BeginActions(at); len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatalf("it is not stopped: %+v", actions)
 	}
 	f.Scale(at, 1, nil)

@@ -56,7 +56,7 @@ type clusterCache struct {
 	claims           *addressClaims
 	namespacePods    namespacePods
 	admitsNamespace  map[workloadRef]bool      // the workloads for which mayAdmitNamespace is true
-	leavingUntil     map[workloadRef]time.Time // see delaysDeletion
+	leavingUntil     map[workloadRef]time.Time // see tryDelayDeletion
 	deletedFunctions map[workloadRef]deletedFunction
 	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }

@@ -28,8 +28,8 @@ func (cluster *clusterCache) rememberIfPodsRemain(now time.Time, r workloadRef) 
 	}
 }
 
-// findDeletedWorkloads remembers and returns the workloads of which a complete listing shows only the pods.
-func (cluster *clusterCache) findDeletedWorkloads(now time.Time) (workloads []orchestrator.Workload) {
+// recordDeletedWorkloads remembers and returns the workloads of which a complete listing shows only the pods.
+func (cluster *clusterCache) recordDeletedWorkloads(now time.Time) (workloads []orchestrator.Workload) {
 	for r := range cluster.podsByOwner {
 		if cluster.workloads[r] != nil {
 			continue
@@ -106,9 +106,9 @@ type deletedRun struct {
 	orphanedAt     time.Time
 }
 
-// findDeletedRuns remembers and returns the runs of which a complete listing shows only the pods. The caller holds
+// recordDeletedRuns remembers and returns the runs of which a complete listing shows only the pods. The caller holds
 // runMu.
-func (s *jobWatchSession) findDeletedRuns(now time.Time) (runs []orchestrator.Run) {
+func (s *jobWatchSession) recordDeletedRuns(now time.Time) (runs []orchestrator.Run) {
 	for name, pods := range s.pods {
 		if s.kubeJobs[name] != nil {
 			continue

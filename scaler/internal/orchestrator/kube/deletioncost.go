@@ -87,7 +87,7 @@ func (s *watchSession) removeDeletionCostsLoop(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		for _, pod := range s.survivingVictims(time.Now()) {
+		for _, pod := range s.pruneVictims(time.Now()) {
 			requestCtx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 			err := s.patchDeletionCost(requestCtx, pod.namespace, pod.name, "null")
 			cancel()
@@ -100,9 +100,9 @@ func (s *watchSession) removeDeletionCostsLoop(ctx context.Context) {
 	}
 }
 
-// survivingVictims returns the pods that were marked at least deletionCostTTL ago and are not terminating. It
+// pruneVictims returns the pods that were marked at least deletionCostTTL ago and are not terminating. It
 // removes pods that are terminating or deleted from deletionCostSetAt.
-func (s *watchSession) survivingVictims(now time.Time) (survivors []workloadRef) {
+func (s *watchSession) pruneVictims(now time.Time) (survivors []workloadRef) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, markedAt := range s.deletionCostSetAt {

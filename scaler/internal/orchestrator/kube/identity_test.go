@@ -123,10 +123,10 @@ func TestListingFindsPodsOfDeletedWorkload(t *testing.T) {
 	cluster := newClusterCache("ns")
 	now := time.Now()
 	cluster.putPod(testPod(deletedAt(now)))
-	found := cluster.findDeletedWorkloads(now)
+	found := cluster.recordDeletedWorkloads(now)
 	if len(found) != 1 || found[0].Annotations != nil ||
 		!found[0].Replicas[0].Identity.Addresses[0].ExpiresAt.Equal(now.Add(31*time.Second)) {
-		t.Errorf("findDeletedWorkloads() = %+v, want one without annotations, whose address expires in 31s", found)
+		t.Errorf("recordDeletedWorkloads() = %+v, want one without annotations, whose address expires in 31s", found)
 	}
 }
 

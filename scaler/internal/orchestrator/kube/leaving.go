@@ -10,9 +10,9 @@ import (
 // and Ingress controllers learn that the Service leads to its pods.
 const leaveDelay = 5 * time.Second
 
-// delaysDeletion reports whether the sink must keep a workload that is no longer a function. If so, the workload is
+// tryDelayDeletion reports whether the sink must keep a workload that is no longer a function. If so, the workload is
 // published again after leaveDelay. The caller holds mu.
-func (s *watchSession) delaysDeletion(r workloadRef) bool {
+func (s *watchSession) tryDelayDeletion(r workloadRef) bool {
 	o := s.cluster.workloads[r]
 	if o == nil || o.directAccessRefusal != "" || len(s.cluster.routing.byTarget[objectName{r.namespace, r.name}]) == 0 {
 		return false

@@ -118,7 +118,7 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 			d.cacheAndPublish(o)
 		}
 		got := 0
-		for _, replicas := range d.findWorkloadsToRestore() {
+		for _, replicas := range d.sweepSleepRecords() {
 			got = replicas
 		}
 		if events := takeEventReasons(d); got != c.wantRestoredReplicas || events != c.wantEvents {

@@ -290,7 +290,7 @@ func (s *jobWatchSession) publishSnapshot() {
 			jobs = append(jobs, definition.Job)
 		}
 	}
-	runs := s.findDeletedRuns(time.Now())
+	runs := s.recordDeletedRuns(time.Now())
 	for name := range s.kubeJobs {
 		runs = append(runs, s.runState(name))
 	}

@@ -101,7 +101,7 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 func (d *Driver) restoreWorkloads(
 	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
 ) (postponed bool, err error) {
-	for o, replicas := range d.findWorkloadsToRestore() {
+	for o, replicas := range d.sweepSleepRecords() {
 		d.mu.Lock()
 		name := d.cluster.functionName(o.workloadRef)
 		d.mu.Unlock()
@@ -131,9 +131,9 @@ func (d *Driver) restoreWorkloads(
 	return postponed, err
 }
 
-// findWorkloadsToRestore returns the sleeping workloads that are no longer functions, each with the replica count to
+// sweepSleepRecords returns the sleeping workloads that are no longer functions, each with the replica count to
 // restore. It also drops the records of deleted workloads.
-func (d *Driver) findWorkloadsToRestore() map[*workloadObject]int {
+func (d *Driver) sweepSleepRecords() map[*workloadObject]int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.activeWatch == nil {

@@ -173,7 +173,7 @@ func (s *watchSession) publishSnapshot() {
 	}
 	s.Driver.activeWatch, s.snapshotDelivered = s, true
 	if sink, ok := s.sink.(orchestrator.DeletedWorkloadSink); ok {
-		sink.ResetDeletedWorkloads(s.cluster.findDeletedWorkloads(time.Now()))
+		sink.ResetDeletedWorkloads(s.cluster.recordDeletedWorkloads(time.Now()))
 	}
 	s.sink.Reset(workloads, components)
 	s.routingChanged.Send()
@@ -201,7 +201,7 @@ func (s *watchSession) startInformers(
 			continue
 		}
 		switch err := s.checkListPermission(ctx, r.resourceClient); {
-		case isForbidden(err) && r.isRequired && !s.canSkipNamespace(r.namespace, len(skippedNamespaces)+1):
+		case isForbidden(err) && r.isRequired && !s.trySkipNamespace(r.namespace, len(skippedNamespaces)+1):
 			s.logWatchForbidden(r)
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrRefused, err)
 		case isForbidden(err):
@@ -241,10 +241,11 @@ func (s *watchSession) startInformers(
 	return syncChecks, missingPermissions, nil
 }
 
-// canSkipNamespace reports whether the session may continue without a forbidden namespace. At least one
+// trySkipNamespace reports whether the session may continue without a forbidden namespace. At least one
 // namespace must remain; skipCount includes this one. A previously readable namespace is skipped only after
-// forbiddenGracePeriod, because an API server that has just started briefly forbids everything.
-func (s *watchSession) canSkipNamespace(namespace string, skipCount int) bool {
+// forbiddenGracePeriod, because an API server that has just started briefly forbids everything. The first attempt
+// starts that period.
+func (s *watchSession) trySkipNamespace(namespace string, skipCount int) bool {
 	if skipCount >= len(s.namespaces) {
 		return false
 	}
@@ -406,7 +407,7 @@ func (s *watchSession) publishWorkloads(changed []workloadRef) {
 			s.routingChanged.Send()
 		}
 		s.publishDeletedWorkload(r) // in this order, the sink never lacks a stopping replica
-		if !isFunction && s.publishedWorkloads[r] && !s.delaysDeletion(r) {
+		if !isFunction && s.publishedWorkloads[r] && !s.tryDelayDeletion(r) {
 			delete(s.cluster.leavingUntil, r)
 			delete(s.publishedWorkloads, r)
 			s.sink.WorkloadDeleted(r.key())
