@@ -47,8 +47,8 @@ const (
 	maxShortDetachments = 6
 )
 
-// shouldDetach counts a served request, and reports whether the connection should move to the event loop now.
-func (b *detachBackoff) shouldDetach(detachable bool) bool {
+// countRequest counts a served request, and reports whether the connection should move to the event loop now.
+func (b *detachBackoff) countRequest(detachable bool) (shouldDetach bool) {
 	if !detachable {
 		b.detachableStreak = 0
 		return false

@@ -9,7 +9,7 @@ func TestDetachBacksOffAfterShortDetachments(t *testing.T) {
 	t.Parallel()
 	var backoff detachBackoff
 	requestsUntilDetach := func() (requests int) {
-		for requests = 1; !backoff.shouldDetach(true); requests++ {
+		for requests = 1; !backoff.countRequest(true); requests++ {
 		}
 		return requests
 	}
@@ -23,7 +23,7 @@ func TestDetachBacksOffAfterShortDetachments(t *testing.T) {
 	}
 	backoff = detachBackoff{shortDetachments: 2}
 	for i := range 100 {
-		if backoff.shouldDetach(i%10 != 0) {
+		if backoff.countRequest(i%10 != 0) {
 			t.Fatal("detached, although every tenth request is not detachable")
 		}
 	}

@@ -214,7 +214,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		}
 		p.server.conns.setState(c, http.StateIdle)
 		// Parking is the server's EventLoop, if it has one.
-		if p.server.options.Parking != nil && c.tls == nil && c.detachBackoff.shouldDetach(c.detachable) &&
+		if p.server.options.Parking != nil && c.tls == nil && c.detachBackoff.countRequest(c.detachable) &&
 			!p.draining.Load() && len(c.readAhead) == 0 {
 			if detached := p.detach(ctx, c, remoteAddr); detached != nil {
 				p.server.options.Parking.Park(detached)

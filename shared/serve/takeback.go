@@ -22,7 +22,7 @@ func (p *fastPath) takeBack(w http.ResponseWriter, r *http.Request) bool {
 	switch {
 	case !hasSimpleFraming:
 		return false
-	case isUpload && !p.shouldDetachUpload(c, followsDetachable):
+	case isUpload && !p.countUpload(c, followsDetachable):
 		return false
 	case !isUpload && !followsSimple:
 		return false

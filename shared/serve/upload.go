@@ -16,10 +16,10 @@ type uploadingEventLoop interface {
 	ParkUpload(d *DetachedConn, readAhead []byte)
 }
 
-// shouldDetachUpload counts an upload that net/http has received, and reports whether the event loop should serve it.
-func (p *fastPath) shouldDetachUpload(c *conn, followsDetachable bool) bool {
+// countUpload counts an upload that net/http has received, and reports whether the event loop should serve it.
+func (p *fastPath) countUpload(c *conn, followsDetachable bool) (shouldDetach bool) {
 	_, servesUploads := p.server.options.Parking.(uploadingEventLoop)
-	return servesUploads && c.tls == nil && c.resource.Load() == nil && c.detachBackoff.shouldDetach(followsDetachable)
+	return servesUploads && c.tls == nil && c.resource.Load() == nil && c.detachBackoff.countRequest(followsDetachable)
 }
 
 // detachUpload gives the event loop a connection whose readAhead is the start of an upload. If it returns false, the

@@ -96,9 +96,9 @@ func (c *startingCallers) update(now time.Time, record string, keys []string) {
 	}
 }
 
-// remainingWait notes a request from an unknown address, and returns for how much longer the address may turn out to
+// trackAddress notes a request from an unknown address, and returns for how much longer the address may turn out to
 // be a replica's. The result is not positive if it cannot.
-func (c *startingCallers) remainingWait(now time.Time, addr netip.Addr, isLocal bool) time.Duration {
+func (c *startingCallers) trackAddress(now time.Time, addr netip.Addr, isLocal bool) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -150,7 +150,7 @@ func (c *startingCallers) changeSignal() <-chan struct{} {
 	return c.changed
 }
 
-func (s *Set) remainingWait(addr netip.Addr) time.Duration {
+func (s *Set) trackAddress(addr netip.Addr) (remainingWait time.Duration) {
 	if !addr.IsValid() || len(s.ownersOf(addr)) > 0 {
 		return 0
 	}
@@ -158,18 +158,18 @@ func (s *Set) remainingWait(addr netip.Addr) time.Duration {
 		// The first address is the gateway, from which Docker relays the callers of published ports.
 		return network.Contains(addr) && addr != network.Masked().Addr().Next()
 	})
-	return s.starting.remainingWait(time.Now(), addr, isLocal)
+	return s.starting.trackAddress(time.Now(), addr, isLocal)
 }
 
-// MayBeStarting reports whether a caller at addr could be a replica or job run that has started before its address
-// reached the function table.
-func (s *Set) MayBeStarting(addr netip.Addr) bool { return s.remainingWait(addr) > 0 }
+// TrackCaller notes a request from addr, and reports whether the caller could be a replica or job run that has started
+// before its address reached the function table.
+func (s *Set) TrackCaller(addr netip.Addr) (mayBeStarting bool) { return s.trackAddress(addr) > 0 }
 
-// WaitForAddress waits until MayBeStarting is false or ctx ends.
+// WaitForAddress waits until TrackCaller would return false, or ctx ends.
 func (s *Set) WaitForAddress(ctx context.Context, addr netip.Addr) {
 	for ctx.Err() == nil {
 		changed := s.starting.changeSignal()
-		remaining := s.remainingWait(addr)
+		remaining := s.trackAddress(addr)
 		if remaining <= 0 {
 			return
 		}

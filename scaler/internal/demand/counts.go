@@ -17,18 +17,23 @@ type CallCounters struct {
 // meaningful.
 type Counts struct{ SyncCalls, AsyncAndEventCalls CallCounters }
 
-// measurementTime returns when the edge read its counters, on this process's clock. An edge reports times as
-// offsets from its own start. Each report gives an estimate of that start which is too late by the network
-// delay, so the earliest estimate is kept.
+// refineStartTime improves the estimate of the edge's start, from which it counts the times in its reports. Each report
+// gives an estimate that is too late by the network delay, so the earliest is kept.
+func (e *edgeLoad) refineStartTime(now time.Time, load *wire.FunctionLoad) {
+	if load.GetReadAtUs() == 0 {
+		return
+	}
+	if startedAt := now.Add(-microseconds(load.GetReadAtUs())); e.startedAt.IsZero() || startedAt.Before(e.startedAt) {
+		e.startedAt = startedAt
+	}
+}
+
+// measurementTime returns when the edge read its counters, on this process's clock.
 func (e *edgeLoad) measurementTime(now time.Time, load *wire.FunctionLoad) time.Time {
 	if load.GetReadAtUs() == 0 {
 		return now
 	}
-	sinceEdgeStart := microseconds(load.GetReadAtUs())
-	if edgeStartedAt := now.Add(-sinceEdgeStart); e.startedAt.IsZero() || edgeStartedAt.Before(e.startedAt) {
-		e.startedAt = edgeStartedAt
-	}
-	return e.startedAt.Add(sinceEdgeStart)
+	return e.startedAt.Add(microseconds(load.GetReadAtUs()))
 }
 
 // accumulate adds the change between an edge's previous report and its current one to the function's

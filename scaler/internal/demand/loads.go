@@ -155,6 +155,7 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		if len(edge.functions) >= maxFunctions && edge.functions[function.GetFunction()] == nil {
 			continue
 		}
+		edge.refineStartTime(now, function)
 		current := &functionLoad{load: function, measuredAt: edge.measurementTime(now, function), sequence: sequence}
 		l.accumulate(edge, current)
 		edge.functions[function.GetFunction()] = current

@@ -82,7 +82,7 @@ func (d *Drain) updateServing(in Input) {
 	if !in.Limits.ServesLate {
 		hold = min(hold, firstHold)
 	}
-	d.isServing = mayServe && (d.isServing || servesDependents || d.hasPassed(d.StartedAt.Add(hold), in.Now))
+	d.isServing = mayServe && (d.isServing || servesDependents || d.watchDeadline(d.StartedAt.Add(hold), in.Now))
 }
 
 // servingLimit returns how long victims may serve.

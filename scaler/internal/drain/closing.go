@@ -87,7 +87,7 @@ func (d *Drain) closeBeforeStop(in Input) (mustWait bool) {
 			d.addCut(Cut{victim, CutConnections, work.Connections - work.Expired, in.Limits.Connections})
 			d.addCut(Cut{victim, CutExpired, work.Expired, Limit{in.CallTimeout / 2, settingCall}})
 		}
-		mustWait = mustWait || !d.hasPassed(v.closingSince.Add(closeTimeout), in.Now)
+		mustWait = mustWait || !d.watchDeadline(v.closingSince.Add(closeTimeout), in.Now)
 	}
 	return mustWait
 }

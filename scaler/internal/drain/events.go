@@ -114,7 +114,7 @@ func (d *Drain) awaitLastEvents(v *victimState, in Input) (waitingFor string) {
 // mayAwaitEvents reports whether a limit, or its extension from the end of a victim's events, has yet to pass. Events
 // flow right up to the limit, so the last ones always get a moment.
 func (d *Drain) mayAwaitEvents(v *victimState, limit Limit, extension time.Duration, in Input) bool {
-	return !d.isOverdue(v, limit, in) || !d.hasPassed(v.eventsEndedAt.Add(max(extension, closeTimeout)), in.Now)
+	return !d.isOverdue(v, limit, in) || !d.watchDeadline(v.eventsEndedAt.Add(max(extension, closeTimeout)), in.Now)
 }
 
 // hasEndedEventsAt reports whether the edge that sent the report begins no more deliveries to a victim without

@@ -90,6 +90,6 @@ func (d *Drain) mayReleaseHeldCalls(v *victimState, in Input) bool {
 	if in.Limits.IsFixed() {
 		limit.Timeout /= 2
 	}
-	holdsTooLong := !d.lastHoldAt.IsZero() && d.hasPassed(d.lastHoldAt.Add(in.CallTimeout*3/4), in.Now)
+	holdsTooLong := !d.lastHoldAt.IsZero() && d.watchDeadline(d.lastHoldAt.Add(in.CallTimeout*3/4), in.Now)
 	return (in.HasUnansweredRequests || v.hasLastEvents(in) || holdsTooLong) && !d.isOverdueIfServed(v, limit, in)
 }

@@ -37,13 +37,13 @@ func (d *Drain) isAcknowledged(report Report) bool {
 // isOverdue reports whether a limit has passed for a victim. If not, it asks for another step at that time.
 func (d *Drain) isOverdue(v *victimState, limit Limit, in Input) bool {
 	startedAt := cmp.Or(in.LimitsStartAt, v.chosenAt)
-	return limit.IsSet() && d.hasPassed(startedAt.Add(limit.Timeout), in.Now)
+	return limit.IsSet() && d.watchDeadline(startedAt.Add(limit.Timeout), in.Now)
 }
 
 // isOverdueIfServed is isOverdue for the calls that a victim has served. Their time starts with its last hold, unless
 // the user has set a limit for the whole drain.
 func (d *Drain) isOverdueIfServed(v *victimState, limit Limit, in Input) bool {
-	return d.isOverdue(v, limit, in) && (in.Limits.IsFixed() || d.hasPassed(d.lastHoldAt.Add(limit.Timeout), in.Now))
+	return d.isOverdue(v, limit, in) && (in.Limits.IsFixed() || d.watchDeadline(d.lastHoldAt.Add(limit.Timeout), in.Now))
 }
 
 // hasAwaitedRequests reports whether an edge has requests within their limit, other than those that were admitted for
@@ -59,7 +59,7 @@ func (d *Drain) hasAwaitedAdmitted(v *victimState, report Report, in Input) bool
 		return false
 	}
 	return !d.isOverdue(v, in.Limits.Requests, in) ||
-		!d.hasPassed(cmp.Or(v.lastAdmissionAt, in.Now).Add(in.Limits.Admitted), in.Now)
+		!d.watchDeadline(cmp.Or(v.lastAdmissionAt, in.Now).Add(in.Limits.Admitted), in.Now)
 }
 
 // hasAwaitedConnections reports whether an edge has standing connections within their limit.
@@ -68,8 +68,9 @@ func (d *Drain) hasAwaitedConnections(v *victimState, report Report, in Input) b
 		(report.ServedConnections > 0 && !d.isOverdueIfServed(v, in.Limits.Connections, in))
 }
 
-// hasPassed reports whether a deadline has passed. If not, it asks for another step at that time.
-func (d *Drain) hasPassed(deadline, now time.Time) bool {
+// watchDeadline asks for another step at a deadline, unless it has passed. Rules read their deadlines through it, so
+// that a step follows whenever time alone would change their result.
+func (d *Drain) watchDeadline(deadline, now time.Time) (hasPassed bool) {
 	if !now.Before(deadline) {
 		return true
 	}
@@ -84,8 +85,8 @@ func (d *Drain) hasPassed(deadline, now time.Time) bool {
 func (d *Drain) blockingWork(v *victimState, in Input) (text string, isOpenCalls bool) {
 	// Even a forced stop needs the edges' reports, in order to close connections first and to say what it cuts.
 	awaitsEdges := !d.isOverdueIfServed(v, in.Limits.Connections, in) ||
-		!d.hasPassed(v.withdrawnAt.Add(closeTimeout), in.Now) ||
-		(!in.LimitsStartAt.IsZero() && !d.hasPassed(v.chosenAt.Add(closeTimeout), in.Now))
+		!d.watchDeadline(v.withdrawnAt.Add(closeTimeout), in.Now) ||
+		(!in.LimitsStartAt.IsZero() && !d.watchDeadline(v.chosenAt.Add(closeTimeout), in.Now))
 	if !d.isOverdue(v, in.Limits.Requests, in) && v.AwaitsCallbacks {
 		return "the callbacks of async calls" + in.Limits.Requests.describeWait(), false
 	}

@@ -152,9 +152,9 @@ const (
 	conflictTimeout      = 5 * time.Minute
 )
 
-// stoppedWhileWaitingForPort publishes the conflict and waits until the port is free, or until
+// waitForFreePort publishes the conflict and waits until the port is free, or until
 // conflictTimeout. It reports whether the replica was asked to stop meanwhile.
-func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
+func (f *Fleet) waitForFreePort(w *workload, r *replica, conflict portConflict) (stopped bool) {
 	detail := conflict.String()
 	if !conflict.isEdgePort {
 		detail += "; it starts when the port is free"

@@ -101,7 +101,7 @@ func TestWaitingFunctionLeavesThePortToAServerThatReloads(t *testing.T) {
 	fleet.updateReplica(w, w.replicas[0], func(status *wire.LocalReplica) { status.Port = port }) // published, but closed
 	waiter := newReplica("waiter", 1)
 	time.AfterFunc(3*conflictPollInterval, func() { close(waiter.stopCh) })
-	if !fleet.stoppedWhileWaitingForPort(w, waiter, portConflict{port: port}) {
+	if !fleet.waitForFreePort(w, waiter, portConflict{port: port}) {
 		t.Error("the wait ended while a replica's address had the port, want it to last until the stop")
 	}
 }

@@ -42,7 +42,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			return
 		}
 		if outcome.conflict.port != 0 {
-			if f.stoppedWhileWaitingForPort(w, r, outcome.conflict) {
+			if f.waitForFreePort(w, r, outcome.conflict) {
 				return
 			}
 			continue

@@ -27,7 +27,7 @@ type Waiter struct {
 // Wait blocks until the caller's address is known, no address is expected any more, or the timeout expires. It reports
 // whether it has waited.
 func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *access.Principal) bool {
-	if !caller.MayGainPermissions() || !functions.MayBeStarting(caller.Addr) {
+	if !caller.MayGainPermissions() || !functions.TrackCaller(caller.Addr) {
 		return false
 	}
 	return w.hold(ctx, caller.Addr, functions.WaitForAddress)
