@@ -40,13 +40,13 @@ func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 		fx.proposeUntilIdle()
 		grants := fx.sendGrants(edge)
 		if len(grants) != 1 {
-			t.Fatalf("%d grants for a capacity of one", len(grants))
+			t.Fatalf("got %d grants, want 1 for an edge with a capacity of one", len(grants))
 		}
 		order = append(order, grants[0].Function)
 		fx.respond(edge, grants[0], 200)
 	}
-	if got := strings.Join(order, " "); got != "busy quiet busy quiet busy" {
-		t.Errorf("functions were served in the order %s", got)
+	if got, want := strings.Join(order, " "), "busy quiet busy quiet busy"; got != want {
+		t.Errorf("functions were served in the order %q, want %q", got, want)
 	}
 }
 
@@ -88,11 +88,13 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	for _, r := range fx.assigner.attempts {
 		replicas[r.Replica]++
 	}
-	if replicas["f-0"] != 3 || replicas["f-1"] != 3 || replicas["f-2"] != 3 {
-		t.Errorf("grants by replica = %v, want 3 each for f-0, f-1 and f-2", replicas)
+	for _, name := range []string{"f-0", "f-1", "f-2"} {
+		if replicas[name] != 3 {
+			t.Errorf("replica %s has %d grants, want 3", name, replicas[name])
+		}
 	}
-	if largeEdge.load != 7 || smallEdge.load != 2 || fullEdge.load != 0 {
-		t.Errorf("edges hold %d, %d, %d", largeEdge.load, smallEdge.load, fullEdge.load)
+	if got, want := [3]int{largeEdge.load, smallEdge.load, fullEdge.load}, [3]int{7, 2, 0}; got != want {
+		t.Errorf("loads of the large, small and full edge = %v, want %v", got, want)
 	}
 }
 
@@ -107,18 +109,18 @@ func TestGrantRequiresSyncedTableAndReadyReplica(t *testing.T) {
 	fx.acceptCall("f")
 	fx.proposeUntilIdle()
 	if len(fx.assigner.attempts) != 0 {
-		t.Fatal("granted without a table")
+		t.Fatalf("%d attempts before the function table is synced, want 0", len(fx.assigner.attempts))
 	}
 	fx.setFunction("f", 10, 10)
 	fx.assigner.markTableSynced(fx.now)
 	fx.proposeUntilIdle()
 	if len(fx.assigner.attempts) != 0 {
-		t.Fatal("granted without a replica")
+		t.Fatalf("%d attempts without a ready replica, want 0", len(fx.assigner.attempts))
 	}
 	fx.setFunction("f", 10, 10, "f-0")
 	fx.proposeUntilIdle()
 	if len(fx.assigner.attempts) != 1 {
-		t.Fatal("not granted")
+		t.Fatalf("%d attempts with a synced table and a ready replica, want 1", len(fx.assigner.attempts))
 	}
 }
 
@@ -134,9 +136,10 @@ func TestReplicaRemovedBeforeSendDoesNotUseAttempt(t *testing.T) {
 		t.Fatalf("grants after the replica was replaced = %v, want none yet", grants)
 	}
 	fx.proposeUntilIdle()
-	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].Replica != "f-1" || fx.getCall(id).Attempts != 1 {
-		t.Fatalf("grants = %v after %d attempts, want one to f-1 as attempt 1", grants, fx.getCall(id).Attempts)
+	if got := fx.wantOnlyGrant(edge, id).Replica; got != "f-1" {
+		t.Fatalf("the grant is for replica %s, want f-1", got)
 	}
+	fx.wantAttempts(id, 1)
 }
 
 func TestFinishAndNextGrantShareBatch(t *testing.T) {
@@ -149,13 +152,22 @@ func TestFinishAndNextGrantShareBatch(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 200)
 	b := fx.assigner.nextBatch(fx.now)
-	if len(b.finishedAttempts) != 1 || len(b.grants) != 1 {
-		t.Fatalf("%d finishes and %d grants", len(b.finishedAttempts), len(b.grants))
+	if len(b.finishedAttempts) != 1 {
+		t.Fatalf("the batch finishes %d attempts, want 1", len(b.finishedAttempts))
+	}
+	if len(b.grants) != 1 {
+		t.Fatalf("the batch has %d grants, want 1", len(b.grants))
 	}
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 	outbox := edge.stream.outbox
-	if len(outbox) != 2 || outbox[0].message.GetResultAck().GetCode() != wire.Code_CODE_OK || outbox[1].grant == nil {
-		t.Errorf("the edge is sent %v", outbox)
+	if len(outbox) != 2 {
+		t.Fatalf("outbox = %v, want an acknowledgement and a grant", outbox)
+	}
+	if got := outbox[0].message.GetResultAck().GetCode(); got != wire.Code_CODE_OK {
+		t.Errorf("code of the acknowledgement = %v, want %v", got, wire.Code_CODE_OK)
+	}
+	if outbox[1].grant == nil {
+		t.Errorf("second item of the outbox = %v, want a grant", outbox[1])
 	}
 }
 
@@ -170,27 +182,28 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	// With status 202, the function promises to report its result later, in a callback.
 	fx.respond(edge, grants[1], 202)
 	fx.proposeUntilIdle()
-	if fx.getCall(withCallback).State != fsm.AwaitingCallback || edge.attempts[withCallback] != nil ||
-		fx.assigner.queues["f"].usedSlots != 2 {
-		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(withCallback), fx.assigner.queues["f"].usedSlots)
+	fx.wantState("after the 202, the call", withCallback, fsm.AwaitingCallback)
+	if edge.attempts[withCallback] != nil {
+		t.Fatal("the edge still holds the attempt after the 202")
+	}
+	if got := fx.assigner.queues["f"].usedSlots; got != 2 {
+		t.Fatalf("used slots after the 202 = %d, want 2", got)
 	}
 	// Passing edge to advanceClock keeps its session alive.
 	fx.advanceClock(29*time.Second, edge)
-	if fx.getCall(withoutResult).State != fsm.Running || fx.getCall(withCallback).State != fsm.AwaitingCallback {
-		t.Fatal("ended early")
-	}
+	fx.wantState("after 29s, the call without a result", withoutResult, fsm.Running)
+	fx.wantState("after 29s, the call without its callback", withCallback, fsm.AwaitingCallback)
 	fx.advanceClock(2*time.Second, edge)
-	if c := fx.getCall(withCallback); c.State != fsm.Delayed ||
-		!strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
-		t.Fatalf("call without its callback = %+v, want it delayed after 1 attempt, with no callback within 30s", c)
+	c := fx.wantState("after 31s, the call without its callback", withCallback, fsm.Delayed)
+	if want := "no callback within 30s (DefaultAsync.HttpTimeout"; !strings.HasPrefix(c.LastError, want) {
+		t.Fatalf("LastError = %q, want the prefix %q", c.LastError, want)
 	}
-	if fx.getCall(withoutResult).State != fsm.Running {
-		t.Fatal("the attempt was ended before timeoutGrace had passed")
-	}
+	fx.wantAttempts(withCallback, 1)
+	fx.wantState("within timeoutGrace, the call without a result", withoutResult, fsm.Running)
 	fx.advanceClock(5*time.Second, edge)
-	if c := fx.getCall(withoutResult); c.State != fsm.Delayed ||
-		!strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
-		t.Fatalf("call without a result: %+v", c)
+	c = fx.wantState("after timeoutGrace, the call without a result", withoutResult, fsm.Delayed)
+	if want := "no result within 30s (DefaultAsync.HttpTimeout"; !strings.HasPrefix(c.LastError, want) {
+		t.Fatalf("LastError = %q, want the prefix %q", c.LastError, want)
 	}
 }
 
@@ -215,13 +228,9 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 		t.Fatal("a session without heartbeats did not expire")
 	}
 	fx.advanceClock(24 * time.Second)
-	if c := fx.getCall(id); c.State != fsm.AwaitingCallback {
-		t.Fatalf("the callback timeout was not restarted: %+v", c)
-	}
+	fx.wantState("29s after the change of leader, the call", id, fsm.AwaitingCallback)
 	fx.advanceClock(2 * time.Second)
-	if c := fx.getCall(id); c.State != fsm.Delayed {
-		t.Fatalf("call = %+v, want state %v", c, fsm.Delayed)
-	}
+	fx.wantState("31s after the change of leader, the call", id, fsm.Delayed)
 }
 
 func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
@@ -238,9 +247,11 @@ func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	})
 	fx.changeLeader()
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Delayed || c.LastError != "edge lost" || c.Attempts != 1 {
-		t.Fatalf("call = %+v, want it delayed after 1 attempt, with the error %q", c, "edge lost")
+	c := fx.wantState("the call of the ended session", id, fsm.Delayed)
+	if want := "edge lost"; c.LastError != want {
+		t.Fatalf("LastError = %q, want %q", c.LastError, want)
 	}
+	fx.wantAttempts(id, 1)
 }
 
 func TestWallClockJumpAdvancesRetriesButKeepsSessions(t *testing.T) {
@@ -253,15 +264,14 @@ func TestWallClockJumpAdvancesRetriesButKeepsSessions(t *testing.T) {
 	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
 	if at := fx.assigner.nextTickTime(); at.After(fx.now.Add(10 * time.Second)) {
-		t.Fatalf("next tick in %s", at.Sub(fx.now))
+		t.Fatalf("the next tick is in %s, want at most 10s", at.Sub(fx.now))
 	}
 	fx.assigner.recheckWallClock(fx.now.Add(11 * time.Second)) // as after a jump: only the wall clock is ahead
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Running || c.Attempts != 2 {
-		t.Fatalf("call = %+v, want it running in attempt 2", c)
-	}
+	fx.wantState("after the jump, the call", id, fsm.Running)
+	fx.wantAttempts(id, 2)
 	if fx.assigner.sessions[edge.ID] == nil {
-		t.Error("the session ended")
+		t.Error("the jump of the wall clock ended the edge's session")
 	}
 }
 
@@ -272,13 +282,17 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	edge := fx.connectEdge("edge-0", 10)
 	a, b := fx.acceptCall("f"), fx.acceptCall("f")
 	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now)) // the failed batch held the two grants
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || edge.load != 0 || len(fx.assigner.pendingGrants) != 0 {
-		t.Fatalf("left behind: %d slots, load %d", q.usedSlots, edge.load)
+	fx.wantSlotsReleased("f", edge)
+	if n := len(fx.assigner.pendingGrants); n != 0 {
+		t.Fatalf("%d grants are pending after their batch failed, want 0", n)
 	}
 	fx.proposeUntilIdle()
 	grants := fx.sendGrants(edge)
-	if len(grants) != 2 || grants[0].ID != a {
-		t.Fatalf("grants = %v, want 2, the first for call %v", grants, a)
+	if len(grants) != 2 {
+		t.Fatalf("got %d grants, want 2", len(grants))
+	}
+	if grants[0].ID != a {
+		t.Fatalf("the first grant is for call %s, want %s", grants[0].ID, a)
 	}
 	fx.respond(edge, grants[0], 200)
 	fx.respond(edge, grants[1], 200)
@@ -286,12 +300,14 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	fx.commit(unacknowledged.commands...) // committed, but the proposer never learns of it
 	fx.assigner.onBatchFailed(unacknowledged)
 	fx.proposeUntilIdle()
-	if fx.getCall(a).State != fsm.Succeeded || fx.getCall(b).State != fsm.Succeeded {
-		t.Error("results are lost")
+	fx.wantState("the first call", a, fsm.Succeeded)
+	fx.wantState("the second call", b, fsm.Succeeded)
+	fx.wantSlotsReleased("f", edge)
+	if len(edge.attempts) != 0 {
+		t.Errorf("the edge holds %d attempts, want 0", len(edge.attempts))
 	}
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || edge.load != 0 || len(edge.attempts) != 0 ||
-		edge.attemptsHash != 0 {
-		t.Errorf("left behind: %d slots, load %d", q.usedSlots, edge.load)
+	if edge.attemptsHash != 0 {
+		t.Errorf("hash of the edge's attempts = %x, want 0", edge.attemptsHash)
 	}
 }
 
@@ -306,11 +322,12 @@ func TestResultFromUnappliedLogEntryIsNotReportedStale(t *testing.T) {
 		fx.now); !isFenceUnapplied {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if isFenceUnapplied := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex},
-		fx.now); isFenceUnapplied ||
-		// The outbox holds the welcome message and the acknowledgement.
-		len(edge.stream.outbox) != 2 {
-		t.Errorf("an old result was not acknowledged: %v", edge.stream.outbox)
+	oldResult := &wire.TryResult{Id: id[:], Fence: fx.lastLogIndex}
+	if isFenceUnapplied := fx.assigner.handleResult(edge, oldResult, fx.now); isFenceUnapplied {
+		t.Error("the fence of the last applied entry was reported as unapplied")
+	}
+	if len(edge.stream.outbox) != 2 {
+		t.Errorf("outbox = %v, want the welcome message and the acknowledgement of the old result", edge.stream.outbox)
 	}
 }
 
@@ -332,11 +349,14 @@ func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 	}
 	fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Count: 3, Hash: hash}, fx.now)
 	if len(edge.stream.outbox) != 0 {
-		t.Errorf("hashes match, but the edge was sent %v", edge.stream.outbox)
+		t.Errorf("outbox after a matching hash = %v, want it empty", edge.stream.outbox)
 	}
 	fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Count: 3, Hash: hash + 1}, fx.now)
-	if len(edge.stream.outbox) != 1 || edge.stream.outbox[0].message.GetListHeld() == nil {
-		t.Errorf("hashes differ, but the edge was sent %v instead of a list request", edge.stream.outbox)
+	if len(edge.stream.outbox) != 1 {
+		t.Fatalf("outbox after a different hash = %v, want one message", edge.stream.outbox)
+	}
+	if got := edge.stream.outbox[0].message; got.GetListHeld() == nil {
+		t.Errorf("message after a different hash = %v, want a list request", got)
 	}
 }
 
@@ -359,13 +379,15 @@ func TestGrantMissingFromTwoConsecutiveHeartbeatsIsReleased(t *testing.T) {
 	}, fx.now)
 	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
 	if r.finishCommand != nil {
-		t.Fatal("released too early")
+		t.Fatal("the grant was released before two consecutive heartbeats had omitted it")
 	}
 	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Running || c.Fence == r.Fence || c.Attempts != 1 {
-		t.Fatalf("call = %+v, want it running in attempt 1, with a fence other than %d", c, r.Fence)
+	c := fx.wantState("after its grant was released, the call", id, fsm.Running)
+	if c.Fence == r.Fence {
+		t.Fatalf("Fence is still %d, want that of a new grant", c.Fence)
 	}
+	fx.wantAttempts(id, 1)
 }
 
 func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
@@ -420,33 +442,55 @@ func TestDemandReportsOnlyChanges(t *testing.T) {
 	// A count that reaches or leaves zero is urgent: it is reported without waiting for the next periodic
 	// report.
 	if !fx.assigner.demandReportUrgent {
-		t.Error("0 → 1 is not announced")
+		t.Error("the first queued call did not make the demand report urgent")
 	}
 	demands := fx.assigner.takeDemand(false, fx.now)
-	if len(demands) != 1 || demands[0].GetQueued() != 1 || demands[0].GetHasNextTry() {
-		t.Fatalf("takeDemand() = %v, want one function with 1 queued call and no next attempt", demands)
+	if len(demands) != 1 {
+		t.Fatalf("demand after the first call = %v, want one function", demands)
+	}
+	if got := demands[0].GetQueued(); got != 1 {
+		t.Fatalf("Queued after the first call = %d, want 1", got)
+	}
+	if demands[0].GetHasNextTry() {
+		t.Fatal("HasNextTry after the first call = true, want false")
 	}
 	fx.acceptCall("f")
 	if fx.assigner.demandReportUrgent {
-		t.Error("1 → 2 is announced at once")
+		t.Error("the second queued call made the demand report urgent, want it left to the periodic report")
 	}
 	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
 	demands = fx.assigner.takeDemand(false, fx.now)
-	if len(demands) != 1 || demands[0].GetWaiting() != 1 || demands[0].GetRunning() != 1 || !demands[0].GetHasNextTry() ||
-		demands[0].GetNextTryInMs() != 10_000 {
-		t.Fatalf("takeDemand() = %v, want one function with 1 waiting and 1 running call, and a next attempt in 10s",
-			demands)
+	if len(demands) != 1 {
+		t.Fatalf("demand after the failed attempt = %v, want one function", demands)
+	}
+	if got := demands[0].GetWaiting(); got != 1 {
+		t.Fatalf("Waiting after the failed attempt = %d, want 1", got)
+	}
+	if got := demands[0].GetRunning(); got != 1 {
+		t.Fatalf("Running after the failed attempt = %d, want 1", got)
+	}
+	if !demands[0].GetHasNextTry() {
+		t.Fatal("HasNextTry after the failed attempt = false, want true")
+	}
+	if got := demands[0].GetNextTryInMs(); got != 10_000 {
+		t.Fatalf("NextTryInMs after the failed attempt = %d, want 10000", got)
 	}
 	if demands := fx.assigner.takeDemand(false, fx.now); len(demands) != 0 {
-		t.Errorf("nothing changed: %v", demands)
+		t.Errorf("demand without a change = %v, want none", demands)
 	}
 	fx.advanceClock(11*time.Second, edge)
-	if demands := fx.assigner.takeDemand(true, fx.now); len(demands) != 1 || demands[0].GetNextTryInMs() != 0 ||
-		demands[0].GetWaiting() != 1 {
-		t.Errorf("a due call that waits for a slot: %v", demands)
+	demands = fx.assigner.takeDemand(true, fx.now)
+	if len(demands) != 1 {
+		t.Fatalf("demand while a due call waits for a slot = %v, want one function", demands)
+	}
+	if got := demands[0].GetNextTryInMs(); got != 0 {
+		t.Errorf("NextTryInMs while a due call waits for a slot = %d, want 0", got)
+	}
+	if got := demands[0].GetWaiting(); got != 1 {
+		t.Errorf("Waiting while a due call waits for a slot = %d, want 1", got)
 	}
 }
 
@@ -467,21 +511,31 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 	for i, r := range reports {
 		r.Node, r.Term, r.Sequence = strings.Repeat("n", 253), 1<<60, 1<<60
 		if size := proto.Size(r); size > wire.MaxBusMessage {
-			t.Errorf("part %d has %d bytes", i, size)
+			t.Errorf("part %d has %d bytes, want at most %d", i, size, wire.MaxBusMessage)
 		}
-		if int(r.GetPart()) != i || int(r.GetParts()) != len(reports) {
-			t.Errorf("part %d of %d is numbered %d of %d", i, len(reports), r.GetPart(), r.GetParts())
+		if int(r.GetPart()) != i {
+			t.Errorf("Part = %d, want %d", r.GetPart(), i)
+		}
+		if int(r.GetParts()) != len(reports) {
+			t.Errorf("Parts of part %d = %d, want %d", i, r.GetParts(), len(reports))
 		}
 		n += len(r.GetFunctions())
 	}
-	if n != len(demands) || len(reports) < 10 {
-		t.Errorf("%d functions in %d parts", n, len(reports))
+	if n != len(demands) {
+		t.Errorf("the parts hold %d functions, want %d", n, len(demands))
 	}
-	if empty := splitReport(nil, true); len(empty) != 1 || empty[0].GetParts() != 1 {
-		t.Errorf("an empty full report: %v", empty)
+	if len(reports) < 10 {
+		t.Errorf("the report has %d parts, want at least 10", len(reports))
+	}
+	empty := splitReport(nil, true)
+	if len(empty) != 1 {
+		t.Fatalf("empty full report = %v, want one part", empty)
+	}
+	if got := empty[0].GetParts(); got != 1 {
+		t.Errorf("Parts of an empty full report = %d, want 1", got)
 	}
 	if none := splitReport(nil, false); len(none) != 0 {
-		t.Errorf("nothing changed: %v", none)
+		t.Errorf("report of no changes = %v, want no parts", none)
 	}
 }
 

@@ -58,8 +58,11 @@ func TestSeveralRefusalsPauseReplicaAndUntriedCallsGoFirst(t *testing.T) {
 	resumeAt := fx.now.Add(time.Minute)
 	for _, i := range []int{3, 4, 5, 0, 1, 2} {
 		att := fx.awaitGrants(edge, time.Minute)[0]
-		if att.ID != ids[i] || !fx.now.Equal(resumeAt) {
-			t.Fatalf("got call %s %s after the pause, want %s at once", att.ID, fx.now.Sub(resumeAt), ids[i])
+		if att.ID != ids[i] {
+			t.Fatalf("got call %s, want %s", att.ID, ids[i])
+		}
+		if !fx.now.Equal(resumeAt) {
+			t.Fatalf("call %d was granted %s after the pause, want at once", i, fx.now.Sub(resumeAt))
 		}
 		fx.respond(edge, att, 200)
 	}
@@ -121,7 +124,7 @@ func TestUnsentAttemptsCountOnlyIfFunctionNeverListens(t *testing.T) {
 			fx.proposeUntilIdle()
 		}
 		if c := fx.getCall(id); c.State != want {
-			t.Errorf("hasListened=%t: %+v", hasListened, c)
+			t.Errorf("hasListened=%t: the call is %s, want %s: %+v", hasListened, stateName(c.State), stateName(want), c)
 		}
 	}
 }
@@ -142,7 +145,7 @@ func TestCallsThatAwaitedCallbacksOfCrashedProcessAreRetriedApart(t *testing.T) 
 	fx.proposeUntilIdle()
 	startProcess("second")
 	if grants := fx.awaitGrants(edge, time.Hour); len(grants) != 1 {
-		t.Errorf("%d calls are retried at once", len(grants))
+		t.Errorf("%d calls are retried at once, want 1", len(grants))
 	}
 }
 
@@ -167,10 +170,13 @@ func TestStallNamesItsCause(t *testing.T) {
 		}
 		got := fx.assigner.demandSnapshot(fx.now)[0].GetStall()
 		if cause == "" && got.GetDurationMs() > 0 {
-			t.Errorf("a moving queue has the stall %v", got)
+			t.Errorf("stall of a moving queue = %v, want none", got)
 		}
-		if cause != "" && (got.GetCause() != cause || got.GetDurationMs() != 8000) {
-			t.Errorf("got %v, want %s for 8 s", got, cause)
+		if cause != "" && got.GetCause() != cause {
+			t.Errorf("cause of the stall = %q, want %q", got.GetCause(), cause)
+		}
+		if cause != "" && got.GetDurationMs() != 8000 {
+			t.Errorf("%s: the stall has lasted %d ms, want 8000", cause, got.GetDurationMs())
 		}
 	}
 }
@@ -186,11 +192,11 @@ func TestEveryThirdRefusalOfNewCallsPausesReplica(t *testing.T) {
 		}
 		att := fx.awaitGrants(edge, timeout)[0]
 		if att.ID != id {
-			t.Fatalf("attempt %d is not for the oldest untried call", i)
+			t.Fatalf("attempt %d is for call %s, want the oldest untried call, %s", i, att.ID, id)
 		}
 		fx.respondBusy(edge, att, 429, time.Minute)
 	}
 	if waited := fx.now.Sub(start); waited < 2*time.Minute || waited > 150*time.Second {
-		t.Errorf("the eighth call waited for %s", waited)
+		t.Errorf("the eighth call waited for %s, want 2m to 2m30s", waited)
 	}
 }

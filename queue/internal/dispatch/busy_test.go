@@ -73,10 +73,17 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 		if tc.outcome == raftcmd.OutcomePostponed {
 			minDelay = tc.retryDelay * 3 / 4
 		}
-		if f.Outcome != tc.outcome || gotDelay > tc.retryDelay || gotDelay < minDelay-time.Millisecond ||
-			f.Status != tc.status ||
-			f.Error == "" {
-			t.Errorf("%s: %+v, after %s", name, f, gotDelay)
+		if f.Outcome != tc.outcome {
+			t.Errorf("%s: Outcome = %v, want %v", name, f.Outcome, tc.outcome)
+		}
+		if gotDelay > tc.retryDelay || gotDelay < minDelay-time.Millisecond {
+			t.Errorf("%s: the next attempt is in %s, want %s to %s", name, gotDelay, minDelay, tc.retryDelay)
+		}
+		if f.Status != tc.status {
+			t.Errorf("%s: Status = %d, want %d", name, f.Status, tc.status)
+		}
+		if f.Error == "" {
+			t.Errorf("%s: Error is empty, want the reason for the failure", name)
 		}
 	}
 }
@@ -98,8 +105,11 @@ func TestBusyFunctionIsRetriedUntilCallExpires(t *testing.T) {
 			now = f.NextAttemptUnixMs
 		}
 	}
-	if now < expiresAtMs-200 || now > expiresAtMs || attempts > 40 {
-		t.Errorf("%d attempts, the last one %d ms before the expiry", attempts, expiresAtMs-now)
+	if now < expiresAtMs-200 || now > expiresAtMs {
+		t.Errorf("the last attempt is %d ms before the expiry, want 0 to 200", expiresAtMs-now)
+	}
+	if attempts > 40 {
+		t.Errorf("%d attempts until the expiry, want at most 40", attempts)
 	}
 }
 
@@ -196,25 +206,24 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 					ev.do()
 				}
 				if fx.now.Sub(start) > 10*time.Minute {
-					t.Fatalf("%d of %d done after 10 minutes", doneCount, calls)
+					t.Fatalf("%d calls are done after 10 minutes, want all %d", doneCount, calls)
 				}
 			}
 			fx.proposeUntilIdle()
 			elapsed, ideal := fx.now.Sub(start), calls/time.Duration(totalCapacity)*(workDuration+2*latency+replicas[0].jitter)
 			t.Logf("took %s with %d rejections; ideal is %s", elapsed, rejectedCount, ideal)
-			if elapsed > ideal*115/100+replicas[0].retryAfter {
-				t.Errorf("took %s, ideal is %s", elapsed, ideal)
+			if limit := ideal*115/100 + replicas[0].retryAfter; elapsed > limit {
+				t.Errorf("the calls took %s, want at most %s", elapsed, limit)
 			}
 			if rejectedCount > calls/10 {
-				t.Errorf("%d calls were rejected", rejectedCount)
+				t.Errorf("%d calls were rejected, want at most %d", rejectedCount, calls/10)
 			}
 			for _, id := range ids {
-				if c := fx.getCall(id); c.State != fsm.Succeeded || c.Attempts != 1 {
-					t.Fatalf("call %+v", c)
-				}
+				fx.wantState("in the end, a call", id, fsm.Succeeded)
+				fx.wantAttempts(id, 1)
 			}
 			if n := len(fx.assigner.firstBusyResponseAt); n != 0 {
-				t.Errorf("%d calls are left in firstBusyResponseAt", n)
+				t.Errorf("%d calls are left in firstBusyResponseAt, want 0", n)
 			}
 		})
 	}
@@ -244,15 +253,23 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 		fx.advanceClock(time.Second, edge)
 	}
 	counts := fx.machine.CountersOf("f")
-	if requests > 600 || counts.Dead > 0 {
-		t.Errorf("%d requests in an hour, %+v", requests, counts)
+	if requests > 600 {
+		t.Errorf("%d requests in an hour, want at most 600", requests)
+	}
+	if counts.Dead > 0 {
+		t.Errorf("%d dead letters after an hour, want 0", counts.Dead)
 	}
 	// The demand is what the queue reports to the scaler about a function's calls.
 	demand := fx.assigner.demandSnapshot(fx.now)[0]
 	// AtOnce is the concurrency limit after throttling.
-	if demand.GetAtOnce() != 1 || demand.GetBusyStatus() != 503 ||
-		demand.GetBusyAgoMs() > uint64(maxReplicaBackoff.Milliseconds()) {
-		t.Errorf("demand %v", demand)
+	if got := demand.GetAtOnce(); got != 1 {
+		t.Errorf("AtOnce = %d, want 1", got)
+	}
+	if got := demand.GetBusyStatus(); got != 503 {
+		t.Errorf("BusyStatus = %d, want 503", got)
+	}
+	if got, limit := demand.GetBusyAgoMs(), uint64(maxReplicaBackoff.Milliseconds()); got > limit {
+		t.Errorf("BusyAgoMs = %d, want at most %d", got, limit)
 	}
 	for range 3600 {
 		for _, grant := range fx.sendGrants(edge) {
@@ -261,7 +278,7 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 		fx.advanceClock(time.Second, edge)
 	}
 	if counts := fx.machine.CountersOf("f"); counts.Dead == 0 {
-		t.Errorf("after two hours %+v", counts)
+		t.Errorf("counters after two hours = %+v, want some dead letters", counts)
 	}
 	for range 60 { // the function recovers, and soon gets its normal concurrency again
 		for _, grant := range fx.sendGrants(edge) {
@@ -270,6 +287,6 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 		fx.advanceClock(time.Minute, edge)
 	}
 	if counts := fx.machine.CountersOf("f"); counts.Dead+counts.Succeeded != 50 {
-		t.Errorf("in the end %+v", counts)
+		t.Errorf("counters after the recovery = %+v, want all 50 calls dead or succeeded", counts)
 	}
 }

@@ -101,13 +101,25 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 	}
 	g := fx.completeReservation(reservation, grantResult)
 	// The fencing token is the grant's log index. The fixture's functions allow three attempts.
-	if g.GetFence() != fx.lastLogIndex || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 ||
-		g.GetDeadlineMs() == 0 {
-		t.Fatalf("grant = %v, want attempt 1 of 3 on f-0, with fence %d and a deadline", g, fx.lastLogIndex)
+	if g.GetFence() != fx.lastLogIndex {
+		t.Fatalf("Fence of the grant = %d, want %d", g.GetFence(), fx.lastLogIndex)
+	}
+	if g.GetReplica() != "f-0" {
+		t.Fatalf("Replica of the grant = %q, want f-0", g.GetReplica())
+	}
+	if g.GetTryNumber() != 1 {
+		t.Fatalf("TryNumber of the grant = %d, want 1", g.GetTryNumber())
+	}
+	if g.GetMaxTries() != 3 {
+		t.Fatalf("MaxTries of the grant = %d, want 3", g.GetMaxTries())
+	}
+	if g.GetDeadlineMs() == 0 {
+		t.Fatal("DeadlineMs of the grant = 0, want a deadline")
 	}
 	fx.proposeUntilIdle()
-	if s := fx.getCall(id); s.State != fsm.Running || len(fx.sendGrants(edge)) != 0 {
-		t.Errorf("state %v, want Running with no grant on the stream", s.State)
+	fx.wantState("after its direct grant, the call", id, fsm.Running)
+	if grants := fx.sendGrants(edge); len(grants) != 0 {
+		t.Errorf("grants on the stream = %v, want none", grants)
 	}
 	fx.respond(edge, fx.assigner.attempts[id], 200)
 	fx.proposeUntilIdle()
@@ -115,10 +127,12 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 		t.Errorf("state after a 200 response = %v, want %v", s.State, fsm.Succeeded)
 	}
 	// An edge's load is the number of its pending grants and undecided attempts.
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || q.dueCalls.Len() != 0 || edge.load != 0 ||
-		len(fx.assigner.pendingGrants) != 0 {
-		t.Errorf("left: %d slots, %d due, load %d, %d pending",
-			q.usedSlots, q.dueCalls.Len(), edge.load, len(fx.assigner.pendingGrants))
+	fx.wantSlotsReleased("f", edge)
+	if n := fx.assigner.queues["f"].dueCalls.Len(); n != 0 {
+		t.Errorf("%d calls are still due, want 0", n)
+	}
+	if n := len(fx.assigner.pendingGrants); n != 0 {
+		t.Errorf("%d grants are still pending, want 0", n)
 	}
 }
 
@@ -147,8 +161,11 @@ func TestCallThatMustWaitGetsNoReservation(t *testing.T) {
 		edge := fx.connectEdge("edge-0", 1)
 		prepare(fx, edge)
 		id, reservation, _ := fx.acceptWithDirectGrant("f", edge)
-		if reservation != nil || fx.getCall(id).State != fsm.Queued {
-			t.Errorf("%s: granted with its accept, %v", name, fx.getCall(id).State)
+		if reservation != nil {
+			t.Errorf("%s: a slot was reserved, want the call to wait", name)
+		}
+		if got := fx.getCall(id).State; got != fsm.Queued {
+			t.Errorf("%s: the call is %s, want queued", name, stateName(got))
 		}
 	}
 }
@@ -161,9 +178,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		edge := fx.connectEdge("edge-0", 1)
 		reservation := fx.assigner.tryReserveDirectGrant(raftcmd.ID{1}, "f", edge.ID, fx.now)
 		fx.completeReservation(reservation, nil)
-		if fx.assigner.queues["f"].usedSlots != 0 || edge.load != 0 {
-			t.Error("the slot was leaked")
-		}
+		fx.wantSlotsReleased("f", edge)
 	})
 	t.Run("the session ended in between", func(t *testing.T) {
 		fx := newFixture(t)
@@ -182,9 +197,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		}
 		otherEdge := fx.connectEdge("edge-1", 1)
 		fx.proposeUntilIdle()
-		if g := fx.sendGrants(otherEdge); len(g) != 1 || g[0].ID != id {
-			t.Errorf("grants to the other edge = %v, want one for call %v", g, id)
-		}
+		fx.wantOnlyGrant(otherEdge, id)
 	})
 	t.Run("the stream ended in between", func(t *testing.T) {
 		fx := newFixture(t)
@@ -198,9 +211,8 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 			t.Errorf("the edge was sent a grant that has been released: %v", g)
 		}
 		fx.proposeUntilIdle()
-		if g := fx.sendGrants(otherEdge); len(g) != 1 || g[0].ID != id || fx.getCall(id).Attempts != 1 {
-			t.Errorf("another edge got %v, attempts %d", g, fx.getCall(id).Attempts)
-		}
+		fx.wantOnlyGrant(otherEdge, id)
+		fx.wantAttempts(id, 1)
 	})
 	t.Run("committed although the outcome was unknown", func(t *testing.T) {
 		fx := newFixture(t)
@@ -212,14 +224,13 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		fx.completeReservation(reservation, nil)
 		fx.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
 		fx.proposeUntilIdle()
-		if g := fx.sendGrants(edge); len(g) != 1 || g[0].ID != id {
-			t.Fatalf("the stream carried %v", g)
-		}
+		fx.wantOnlyGrant(edge, id)
 		fx.respond(edge, fx.assigner.attempts[id], 200)
 		fx.proposeUntilIdle()
-		if q := fx.assigner.queues["f"]; fx.getCall(id).State != fsm.Succeeded || q.usedSlots != 0 || q.dueCalls.Len() != 0 ||
-			edge.load != 0 {
-			t.Errorf("%v, %d slots, %d due, load %d", fx.getCall(id).State, q.usedSlots, q.dueCalls.Len(), edge.load)
+		fx.wantState("after a 200 response, the call", id, fsm.Succeeded)
+		fx.wantSlotsReleased("f", edge)
+		if n := fx.assigner.queues["f"].dueCalls.Len(); n != 0 {
+			t.Errorf("%d calls are still due, want 0", n)
 		}
 	})
 }
@@ -234,7 +245,7 @@ func TestLostDirectGrantIsResentOnStream(t *testing.T) {
 	edge := fx.connectEdge("edge-0", 1)
 	id, reservation, grantResult := fx.acceptWithDirectGrant("f", edge)
 	if fx.completeReservation(reservation, grantResult) == nil {
-		t.Fatal("no grant")
+		t.Fatal("completeReservation() = nil, want a grant")
 	}
 	// Listed marks a heartbeat that lists all of the edge's grants in Held. An entry without a fencing token
 	// is a submission that has had no response yet.
@@ -243,17 +254,15 @@ func TestLostDirectGrantIsResentOnStream(t *testing.T) {
 		fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Listed: true, Held: awaitingResponse}, fx.now)
 		fx.advanceClock(time.Second, edge)
 	}
-	if s := fx.getCall(id); s.State != fsm.Running || s.Attempts != 1 {
-		t.Fatalf("while the edge waits for its response: %v", s.State)
-	}
+	fx.wantState("while the edge waits for its response, the call", id, fsm.Running)
+	fx.wantAttempts(id, 1)
 	fx.sendGrants(edge)
 	for range 2 {
 		fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Listed: true}, fx.now)
 	}
 	fx.proposeUntilIdle()
-	if g := fx.sendGrants(edge); len(g) != 1 || g[0].ID != id || fx.getCall(id).Attempts != 1 {
-		t.Errorf("want the grant on the stream, with no attempt used: %v, attempts %d", g, fx.getCall(id).Attempts)
-	}
+	fx.wantOnlyGrant(edge, id)
+	fx.wantAttempts(id, 1) // the lost grant has used none
 }
 
 func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
@@ -286,7 +295,5 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	if got := fx.getCall(id).State; got != fsm.Succeeded {
 		t.Errorf("state of the call = %v, want %v", got, fsm.Succeeded)
 	}
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || edge.load != 0 {
-		t.Errorf("used slots = %d and load of the edge = %d, want both 0", q.usedSlots, edge.load)
-	}
+	fx.wantSlotsReleased("f", edge)
 }

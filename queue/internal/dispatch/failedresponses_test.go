@@ -19,10 +19,13 @@ func TestFailedResponsesAreBounded(t *testing.T) {
 	for n := range maxFailedResponses + 1 {
 		responses.record(&raftcmd.Finish{ID: idOf(n), Outcome: raftcmd.OutcomeRetry}, encoded)
 	}
-	if responses.get(idOf(0)) != nil || responses.oldestFirst.Len() != maxFailedResponses {
-		t.Error("the oldest response was kept")
+	if responses.get(idOf(0)) != nil {
+		t.Error("the oldest response was kept, want it evicted")
+	}
+	if n := responses.oldestFirst.Len(); n != maxFailedResponses {
+		t.Errorf("%d responses are kept, want %d", n, maxFailedResponses)
 	}
 	if n := len(responses.get(idOf(1)).GetBody()); n != wire.MaxResponseExcerpt {
-		t.Errorf("an excerpt has %d bytes", n)
+		t.Errorf("an excerpt has %d bytes, want %d", n, wire.MaxResponseExcerpt)
 	}
 }

@@ -178,3 +178,45 @@ func (fx *fixture) advanceClock(d time.Duration, liveSessions ...*session) {
 	}
 	fx.proposeUntilIdle()
 }
+
+// wantState checks the state of a call and returns the call. subject names it in the failure message.
+func (fx *fixture) wantState(subject string, id raftcmd.ID, want fsm.State) fsm.Call {
+	fx.t.Helper()
+	c := fx.getCall(id)
+	if c.State != want {
+		fx.t.Fatalf("%s is %s, want %s: %+v", subject, stateName(c.State), stateName(want), c)
+	}
+	return c
+}
+
+// wantAttempts checks how many attempts a call has used, including one in progress.
+func (fx *fixture) wantAttempts(id raftcmd.ID, want uint32) {
+	fx.t.Helper()
+	if got := fx.getCall(id).Attempts; got != want {
+		fx.t.Fatalf("call %s has used %d attempts, want %d", id, got, want)
+	}
+}
+
+// wantOnlyGrant sends the edge its grants, checks that the only one is for the given call, and returns it.
+func (fx *fixture) wantOnlyGrant(edge *session, id raftcmd.ID) *attempt {
+	fx.t.Helper()
+	grants := fx.sendGrants(edge)
+	if len(grants) != 1 {
+		fx.t.Fatalf("edge %q got %d grants, want one for call %s", edge.Name, len(grants), id)
+	}
+	if grants[0].ID != id {
+		fx.t.Fatalf("edge %q got a grant for call %s, want %s", edge.Name, grants[0].ID, id)
+	}
+	return grants[0]
+}
+
+// wantSlotsReleased checks that nothing counts against the function's concurrency or the edge's capacity.
+func (fx *fixture) wantSlotsReleased(function string, edge *session) {
+	fx.t.Helper()
+	if got := fx.assigner.queues[function].usedSlots; got != 0 {
+		fx.t.Fatalf("function %s uses %d slots, want 0", function, got)
+	}
+	if edge.load != 0 {
+		fx.t.Fatalf("load of edge %q = %d, want 0", edge.Name, edge.load)
+	}
+}

@@ -23,7 +23,7 @@ func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 		session := fx.commit(openSession)[0].IssuedID
 		fx.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
 		if fx.assigner.overrideOrLockChangedIndex != 0 {
-			t.Error("scalers are notified of an acquired lock")
+			t.Error("scalers are notified of an acquired lock, want only releases announced")
 		}
 		fx.commit(releaseCommand(session))
 		if fx.assigner.overrideOrLockChangedIndex != fx.lastLogIndex {

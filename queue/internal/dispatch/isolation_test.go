@@ -24,8 +24,11 @@ func (fx *fixture) wantGrants(edge *session, count int, after time.Duration) []*
 	fx.t.Helper()
 	start := fx.now
 	grants := fx.awaitGrants(edge, time.Hour)
-	if len(grants) != count || fx.now.Sub(start) != after {
-		fx.t.Fatalf("%d grants after %s, want %d after %s", len(grants), fx.now.Sub(start), count, after)
+	if len(grants) != count {
+		fx.t.Fatalf("got %d grants after %s, want %d", len(grants), fx.now.Sub(start), count)
+	}
+	if waited := fx.now.Sub(start); waited != after {
+		fx.t.Fatalf("the grants came after %s, want %s", waited, after)
 	}
 	return grants
 }
@@ -66,7 +69,7 @@ func TestWhatCountsAsCrash(t *testing.T) {
 		fx.proposeUntilIdle()
 		for i, att := range attempts {
 			if isIsolated, _ := fx.assigner.queues["f"].needsIsolation(att.Seq); isIsolated != tc.isCrash {
-				t.Errorf("%s: call %d is isolated: %t", name, i, isIsolated)
+				t.Errorf("%s: needsIsolation(call %d) = %t, want %t", name, i, isIsolated, tc.isCrash)
 			}
 		}
 	}
@@ -85,7 +88,7 @@ func TestLastAttemptsWaitOnceForLongCall(t *testing.T) {
 			t.Fatal("a new call started on the reserved replica")
 		}
 		if stall := fx.assigner.demandSnapshot(fx.now)[0].GetStall(); stall.GetCause() != wire.StallIsolation {
-			t.Errorf("stall %v", stall)
+			t.Errorf("cause of the stall = %q, want %q", stall.GetCause(), wire.StallIsolation)
 		}
 		fx.respond(edge, last, 200)
 	}

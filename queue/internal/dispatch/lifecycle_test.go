@@ -39,22 +39,18 @@ func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	delayed := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.unixMsAfter(90 * time.Second)})
 	immediate := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	// sendGrants returns the attempts that were assigned to the edge since it was last called.
-	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != immediate {
-		t.Fatalf("granted at once: %d calls", len(grants))
-	}
+	// Each check of grants sees only the attempts that were assigned to the edge since the previous one.
+	fx.wantOnlyGrant(edge, immediate)
 	// Passing the edge keeps its session from expiring.
 	fx.advanceClock(89*time.Second, edge)
 	if grants := fx.sendGrants(edge); len(grants) != 0 {
-		t.Fatal("granted before its time")
+		t.Fatalf("got %d grants a second before the delayed call is due, want 0", len(grants))
 	}
 	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(time.Second)) {
-		t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
+		t.Fatalf("the next tick is in %s, want at most 1s", nextTickAt.Sub(fx.now))
 	}
 	fx.advanceClock(time.Second, edge)
-	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != delayed {
-		t.Fatal("not granted when due")
-	}
+	fx.wantOnlyGrant(edge, delayed)
 }
 
 // A dead letter is a call that has failed permanently (fsm.Dead).
@@ -72,26 +68,28 @@ func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	fx.proposeUntilIdle()
 	grants := fx.sendGrants(edge)
 	fx.advanceClock(5*time.Second, edge)
-	if s := fx.getCall(queued).State; s != fsm.Queued {
-		t.Fatalf("exactly at its expiry time: %v", s)
-	}
+	fx.wantState("exactly at its expiry time, the call", queued, fsm.Queued)
 	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(2 * time.Millisecond)) {
-		t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
+		t.Fatalf("the next tick is in %s, want at most 2ms", nextTickAt.Sub(fx.now))
 	}
 	fx.advanceClock(time.Millisecond, edge)
 	for _, id := range []raftcmd.ID{queued, delayed} {
-		if c := fx.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.Attempts != 0 {
-			t.Fatalf("after its expiry time: %+v", c)
+		c := fx.wantState("after its expiry time, a call that never started", id, fsm.Dead)
+		if want := "expired"; !strings.Contains(c.LastError, want) {
+			t.Fatalf("LastError of call %s = %q, want it to contain %q", id, c.LastError, want)
 		}
+		fx.wantAttempts(id, 0)
 	}
 	// An attempt in progress may finish, but is not retried.
-	if c := fx.getCall(running); c.State != fsm.Running {
-		t.Fatalf("the running one: %+v", c)
-	}
+	fx.wantState("after its expiry time, the call in progress", running, fsm.Running)
 	fx.respond(edge, grants[0], 500)
 	fx.proposeUntilIdle()
-	if c := fx.getCall(running); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.LastStatus != 500 {
-		t.Fatalf("after its attempt: %+v", c)
+	c := fx.wantState("after its failed attempt, the expired call", running, fsm.Dead)
+	if want := "expired"; !strings.Contains(c.LastError, want) {
+		t.Fatalf("LastError after the failed attempt = %q, want it to contain %q", c.LastError, want)
+	}
+	if c.LastStatus != 500 {
+		t.Fatalf("LastStatus after the failed attempt = %d, want 500", c.LastStatus)
 	}
 	if len(fx.assigner.expiryTrackedCalls) != 0 {
 		t.Fatal("the expiries of dead letters are still tracked")
@@ -141,7 +139,7 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 	// A finished call leaves an obsolete entry in the heap of expiry times. The heap is compacted when it has
 	// more than about 1024 of them.
 	if n := fx.assigner.callExpiries.Len(); n > 2048 {
-		t.Fatalf("%d expiries of finished calls remain", n)
+		t.Fatalf("%d expiries of finished calls remain, want at most 2048", n)
 	}
 }
 
@@ -163,9 +161,13 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	edge := fx.connectEdge("edge-0", 10)
 	refused := fx.pauseReplica(edge, 429, 30*time.Second)
 	resumeAt := fx.now.Add(30 * time.Second)
-	if c := fx.getCall(refused.ID); c.State != fsm.Delayed || c.Attempts != 0 || c.LastStatus != 429 ||
-		c.NextAttemptUnixMs != resumeAt.UnixMilli() {
-		t.Fatalf("the call: %+v", c)
+	c := fx.wantState("the refused call", refused.ID, fsm.Delayed)
+	fx.wantAttempts(refused.ID, 0)
+	if c.LastStatus != 429 {
+		t.Fatalf("LastStatus of the refused call = %d, want 429", c.LastStatus)
+	}
+	if want := resumeAt.UnixMilli(); c.NextAttemptUnixMs != want {
+		t.Fatalf("NextAttemptUnixMs of the refused call = %d, want %d", c.NextAttemptUnixMs, want)
 	}
 	if later := fx.pauseReplica(edge, 503, 40*time.Second); later.Replica == refused.Replica {
 		t.Fatal("a later call went to the paused replica")
@@ -173,8 +175,17 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	fx.acceptCall("f")
 	fx.setFunction("f", 10, 1, "f-0", "f-1") // an update that changes nothing must not unblock the replicas
 	grants := fx.awaitGrants(edge, time.Minute)
-	if !fx.now.Equal(resumeAt) || len(grants) != 1 || grants[0].Replica != refused.Replica || grants[0].Attempts != 1 {
-		t.Fatalf("%s after the pause: %+v", fx.now.Sub(resumeAt), grants)
+	if !fx.now.Equal(resumeAt) {
+		t.Fatalf("the next grant came %s after the pause, want at once", fx.now.Sub(resumeAt))
+	}
+	if len(grants) != 1 {
+		t.Fatalf("got %d grants after the pause, want 1", len(grants))
+	}
+	if grants[0].Replica != refused.Replica {
+		t.Fatalf("the grant is for replica %s, want %s, whose pause has ended", grants[0].Replica, refused.Replica)
+	}
+	if grants[0].Attempts != 1 {
+		t.Fatalf("the grant is for attempt %d, want 1", grants[0].Attempts)
 	}
 }
 
@@ -189,9 +200,7 @@ func TestRecreatedReplicaIsNotBlockedByEarlierRetryAfter(t *testing.T) {
 	fx.setFunction("f", 10, 1)
 	fx.setFunction("f", 10, 1, "f-0")
 	fx.proposeUntilIdle()
-	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != nextCall {
-		t.Fatalf("grants = %+v, want one for the next call, %v", grants, nextCall)
-	}
+	fx.wantOnlyGrant(edge, nextCall)
 }
 
 // To redrive a dead letter is to queue it again.
@@ -212,11 +221,11 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	}
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: id}})
 	fx.proposeUntilIdle()
-	grants := fx.sendGrants(edge)
-	if len(grants) != 1 || grants[0].ID != id || grants[0].Attempts != 1 {
-		t.Fatalf("grants after the redrive = %+v, want only attempt 1 of call %v", grants, id)
+	grant := fx.wantOnlyGrant(edge, id)
+	if grant.Attempts != 1 {
+		t.Fatalf("the grant after the redrive is for attempt %d, want 1", grant.Attempts)
 	}
-	fx.respond(edge, grants[0], 200)
+	fx.respond(edge, grant, 200)
 	fx.advanceClock(2*time.Hour, edge)
 	// The counters are balanced if every accepted or redriven call is counted as finished or unfinished.
 	counters := fx.machine.CountersOf("f")

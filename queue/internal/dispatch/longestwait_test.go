@@ -18,7 +18,7 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	checkWaits := func(scenario string, want map[string]time.Duration) {
 		t.Helper()
 		if got := fx.assigner.longestWaits(fx.machine, fx.now); !maps.Equal(got, want) {
-			t.Errorf("%s: %v, want %v", scenario, got, want)
+			t.Errorf("%s: longest waits = %v, want %v", scenario, got, want)
 		}
 	}
 	checkWaits("no calls", map[string]time.Duration{})

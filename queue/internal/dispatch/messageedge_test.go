@@ -22,9 +22,7 @@ func TestOlderEdgeGetsNoStreamMessage(t *testing.T) {
 	messages := []raftcmd.ID{fx.acceptMessage("f"), fx.acceptMessage("f"), fx.acceptMessage("f")}
 	call := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	if grants := fx.sendGrants(older); len(grants) != 1 || grants[0].ID != call {
-		t.Fatalf("the older edge got %v, want only the async call", grants)
-	}
+	fx.wantOnlyGrant(older, call)
 	logIndex := fx.lastLogIndex
 	fx.advanceClock(messagePostponement, older)
 	if fx.lastLogIndex != logIndex {
@@ -39,8 +37,11 @@ func TestOlderEdgeGetsNoStreamMessage(t *testing.T) {
 		t.Fatalf("the current edge got %d messages, want %d", len(grants), len(messages))
 	}
 	for i, grant := range grants {
-		if grant.ID != messages[i] || grant.Attempts != 1 {
-			t.Errorf("grant %d is attempt %d of %s", i, grant.Attempts, grant.ID)
+		if grant.ID != messages[i] {
+			t.Errorf("grant %d is for message %s, want %s", i, grant.ID, messages[i])
+		}
+		if grant.Attempts != 1 {
+			t.Errorf("grant %d is for attempt %d, want 1", i, grant.Attempts)
 		}
 	}
 }

@@ -23,17 +23,39 @@ func TestBlockedCallsAreNeitherDemandNorStall(t *testing.T) {
 		fx.advanceClock(10*time.Second, edge)
 		fx.respond(edge, fx.sendGrants(edge)[0], 500)
 		fx.proposeUntilIdle()
-		if d := fx.demand(); d.GetQueued() != 0 || d.GetBlocked() != 100 || d.GetNextTryInMs() == 0 || d.GetStall() != nil {
-			t.Errorf("demand: %v", d)
+		d := fx.demand()
+		if d.GetQueued() != 0 {
+			t.Errorf("Queued = %d, want 0", d.GetQueued())
+		}
+		if d.GetBlocked() != 100 {
+			t.Errorf("Blocked = %d, want 100", d.GetBlocked())
+		}
+		if d.GetNextTryInMs() == 0 {
+			t.Error("NextTryInMs = 0, want the time until the key's holder is retried")
+		}
+		if d.GetStall() != nil {
+			t.Errorf("Stall = %v, want none", d.GetStall())
 		}
 		keys := fx.assigner.queues["f"].blockedKeys(fx.machine, fx.now)
-		if len(keys) != 1 || keys[0].Holder.ID != holder || keys[0].Blocked != 100 || keys[0].IsStuck != wantStuck {
-			t.Errorf("keys: %+v", keys)
+		if len(keys) != 1 {
+			t.Fatalf("blocked keys = %+v, want one", keys)
+		}
+		if keys[0].Holder.ID != holder {
+			t.Errorf("the key is held by call %s, want %s", keys[0].Holder.ID, holder)
+		}
+		if keys[0].Blocked != 100 {
+			t.Errorf("the key blocks %d calls, want 100", keys[0].Blocked)
+		}
+		if keys[0].IsStuck != wantStuck {
+			t.Errorf("IsStuck = %t, want %t", keys[0].IsStuck, wantStuck)
 		}
 	}
 	fx.commit(raftcmd.Cancel{ID: holder})
-	if wait := fx.assigner.longestWaits(fx.machine, fx.now)["f"]; wait != 0 || fx.demand().GetQueued() != 1 {
-		t.Errorf("the next call has been due for %s: %v", wait, fx.demand())
+	if wait := fx.assigner.longestWaits(fx.machine, fx.now)["f"]; wait != 0 {
+		t.Errorf("longest wait after the holder was cancelled = %s, want 0", wait)
+	}
+	if got := fx.demand().GetQueued(); got != 1 {
+		t.Errorf("Queued after the holder was cancelled = %d, want 1", got)
 	}
 }
 
@@ -47,9 +69,10 @@ func TestRedriveOvertakesGrantThatIsBeingProposed(t *testing.T) {
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: ids[0]}})
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 	for i, id := range ids {
-		if fx.completeAfter(0, edge) != 1 || fx.getCall(id).State != fsm.Succeeded {
-			t.Fatalf("call %d: %+v", i, fx.getCall(id))
+		if got := fx.completeAfter(0, edge); got != 1 {
+			t.Fatalf("%d attempts in round %d, want 1", got, i)
 		}
+		fx.wantState("the call whose turn it was", id, fsm.Succeeded)
 	}
 }
 
@@ -61,8 +84,9 @@ func TestOrphansOfOneKeyEndInOneRound(t *testing.T) {
 	fx.advanceClock(fx.assigner.limits.OrphanedCallTimeout, edge)
 	fx.assigner.expireOrphans(map[raftcmd.ID]bool{ids[0]: true}, fx.now)
 	fx.proposeUntilIdle()
-	if last := fx.getCall(ids[2]); last.State != fsm.Dead || last.LastError != fx.getCall(ids[0]).LastError {
-		t.Errorf("the last call: %+v", last)
+	last := fx.wantState("the last call of the key", ids[2], fsm.Dead)
+	if want := fx.getCall(ids[0]).LastError; last.LastError != want {
+		t.Errorf("LastError of the last call = %q, want that of the first, %q", last.LastError, want)
 	}
 }
 
@@ -88,6 +112,6 @@ func TestMemoryPerOrderingKey(t *testing.T) {
 	perKey := (heapWith(1) - heapWith(0)) / float64(count)
 	t.Logf("%.0f bytes for each of %d keys on the leader", perKey, count)
 	if perKey > 100 {
-		t.Error("want at most 100")
+		t.Errorf("a key takes %.0f bytes, want at most 100", perKey)
 	}
 }

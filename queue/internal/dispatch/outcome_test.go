@@ -165,7 +165,7 @@ func TestDecideOutcome(t *testing.T) {
 			Error:             tc.wantError,
 		}
 		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v, want %+v", name, got, want)
+			t.Errorf("%s: decideOutcome() = %+v, want %+v", name, got, want)
 		}
 	}
 }
@@ -233,14 +233,23 @@ func TestRetryAfterPostponesCall(t *testing.T) {
 func TestCallWhoseRetryWouldStartAfterExpiryBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	policy := retryPolicy{spec: specWithRetries([]int{2}), attemptCount: 1, expiresAtMs: 2999}
-	if f := decideOutcome(1000, policy, noResponseResult("cut")); f.Outcome != raftcmd.OutcomeDead ||
-		!strings.HasPrefix(f.Error, "expired") || !strings.Contains(f.Error, "cut") {
-		t.Errorf("too late: %+v", f)
+	late := decideOutcome(1000, policy, noResponseResult("cut"))
+	if late.Outcome != raftcmd.OutcomeDead {
+		t.Errorf("retry after the expiry: Outcome = %v, want %v", late.Outcome, raftcmd.OutcomeDead)
+	}
+	if want := "expired"; !strings.HasPrefix(late.Error, want) {
+		t.Errorf("retry after the expiry: Error = %q, want the prefix %q", late.Error, want)
+	}
+	if want := "cut"; !strings.Contains(late.Error, want) {
+		t.Errorf("retry after the expiry: Error = %q, want it to contain %q", late.Error, want)
 	}
 	policy.expiresAtMs = 3000
-	if f := decideOutcome(1000, policy, noResponseResult("cut")); f.Outcome != raftcmd.OutcomeRetry ||
-		f.NextAttemptUnixMs != 3000 {
-		t.Errorf("in time: %+v", f)
+	inTime := decideOutcome(1000, policy, noResponseResult("cut"))
+	if inTime.Outcome != raftcmd.OutcomeRetry {
+		t.Errorf("retry just in time: Outcome = %v, want %v", inTime.Outcome, raftcmd.OutcomeRetry)
+	}
+	if inTime.NextAttemptUnixMs != 3000 {
+		t.Errorf("retry just in time: NextAttemptUnixMs = %d, want 3000", inTime.NextAttemptUnixMs)
 	}
 }
 
@@ -258,10 +267,12 @@ func TestResponseIsRetainedOnlyIfFinalAndCallerAskedForIt(t *testing.T) {
 			})
 			wantsExcerpt := status == 404 && !retainResponse // for the dead letter, not for the caller
 			if f.IsExcerpt != wantsExcerpt {
-				t.Errorf("status %d, retention requested %v: excerpt %v", status, retainResponse, f.IsExcerpt)
+				t.Errorf("status %d, retention requested %t: IsExcerpt = %t, want %t",
+					status, retainResponse, f.IsExcerpt, wantsExcerpt)
 			}
-			if got := bytes.Equal(f.Response, []byte("x")); got != (wantsExcerpt || (isFinal && retainResponse)) {
-				t.Errorf("status %d, retention requested %v: retained %v", status, retainResponse, got)
+			want := wantsExcerpt || (isFinal && retainResponse)
+			if got := bytes.Equal(f.Response, []byte("x")); got != want {
+				t.Errorf("status %d, retention requested %t: retained = %t, want %t", status, retainResponse, got, want)
 			}
 		}
 	}

@@ -86,7 +86,6 @@ func TestPauseExtendsMaximumAgeForRetries(t *testing.T) {
 	// 500.
 	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Delayed || c.Attempts != 1 {
-		t.Fatalf("after its first attempt: %+v", c)
-	}
+	fx.wantState("after its first attempt, the call", id, fsm.Delayed)
+	fx.wantAttempts(id, 1)
 }

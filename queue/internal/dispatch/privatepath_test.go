@@ -21,8 +21,9 @@ func TestExternalMessageToPrivatePathIsRefused(t *testing.T) {
 	} {
 		for _, isExternal := range []bool{true, false} {
 			payload, _ := proto.Marshal(&wire.StoredRequest{Path: path, Publisher: &wire.Publisher{External: isExternal}})
-			if got := isForPrivatePath(fsm.Call{Origin: &fsm.Origin{}}, &spec, payload); got != (isPrivate && isExternal) {
-				t.Errorf("%q, external %v: refused %v", path, isExternal, got)
+			want := isPrivate && isExternal
+			if got := isForPrivatePath(fsm.Call{Origin: &fsm.Origin{}}, &spec, payload); got != want {
+				t.Errorf("isForPrivatePath(%q, external %t) = %t, want %t", path, isExternal, got, want)
 			}
 		}
 	}

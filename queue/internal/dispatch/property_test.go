@@ -162,10 +162,16 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 		}
 		for name, q := range fx.assigner.queues {
 			if len(q.keys.retries)+len(q.keys.unblockedAtMs) > 0 {
-				t.Fatalf("seed %d: %s remembers %+v", seed, name, q.keys)
+				t.Fatalf("seed %d: ordering keys of %s = %+v, want no retries or unblock times left", seed, name, q.keys)
 			}
-			if q.usedSlots != 0 || len(q.slotsByReplica) != 0 || q.counts != (callCounts{}) {
-				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, q.usedSlots, q.slotsByReplica, q.counts)
+			if q.usedSlots != 0 {
+				t.Fatalf("seed %d: %s still uses %d slots, want 0", seed, name, q.usedSlots)
+			}
+			if len(q.slotsByReplica) != 0 {
+				t.Fatalf("seed %d: slots of %s by replica = %v, want none", seed, name, q.slotsByReplica)
+			}
+			if q.counts != (callCounts{}) {
+				t.Fatalf("seed %d: call counts of %s = %+v, want all 0", seed, name, q.counts)
 			}
 		}
 		if len(fx.assigner.expiryTrackedCalls) != 0 {
@@ -197,14 +203,14 @@ func (fx *fixture) checkInvariants(seed uint64) {
 	}
 	for name, q := range fx.assigner.queues {
 		if q.usedSlots != slots[q] {
-			fx.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, q.usedSlots, slots[q])
+			fx.t.Fatalf("seed %d: usedSlots of %s = %d, want %d", seed, name, q.usedSlots, slots[q])
 		}
 		slotsOnReplicas := 0
 		for _, n := range q.slotsByReplica {
 			slotsOnReplicas += n
 		}
 		if slotsOnReplicas != q.usedSlots {
-			fx.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, slotsOnReplicas)
+			fx.t.Fatalf("seed %d: the replicas of %s use %d slots, want %d", seed, name, slotsOnReplicas, q.usedSlots)
 		}
 		// Finished calls leave the queue lazily. cancelledSeqs has the sequence numbers of those still in it.
 		cancelled := maps.Clone(q.cancelledSeqs)
@@ -228,12 +234,12 @@ func (fx *fixture) checkInvariants(seed uint64) {
 			}
 		}
 		if n != q.counts {
-			fx.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
+			fx.t.Fatalf("seed %d: call counts of %s = %+v, want %+v as in the state machine", seed, name, q.counts, n)
 		}
 	}
 	for _, s := range fx.assigner.sessions {
 		if s.load != load[s] {
-			fx.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
+			fx.t.Fatalf("seed %d: load of %s = %d, want %d", seed, s.Name, s.load, load[s])
 		}
 		// attemptsHash must summarize the session's attempts, because it is compared with a hash in the
 		// edge's heartbeats. Fence is an attempt's fencing token.
@@ -242,7 +248,7 @@ func (fx *fixture) checkInvariants(seed uint64) {
 			hash += grantHash(att.ID, att.Fence)
 		}
 		if hash != s.attemptsHash {
-			fx.t.Fatalf("seed %d: hash of %s", seed, s.Name)
+			fx.t.Fatalf("seed %d: attemptsHash of %s = %x, want %x", seed, s.Name, s.attemptsHash, hash)
 		}
 	}
 	for c := range fx.machine.UnfinishedCalls() {

@@ -59,7 +59,8 @@ func TestAssignerIsPure(t *testing.T) {
 		})
 	}
 	if dispatcherFileCount == 0 || dispatcherFileCount == len(files) {
-		t.Errorf("%d of %d files have methods of Dispatcher: has the type been renamed?", dispatcherFileCount, len(files))
+		t.Errorf("%d of %d files have methods of Dispatcher, want some but not all: has the type been renamed?",
+			dispatcherFileCount, len(files))
 	}
 }
 

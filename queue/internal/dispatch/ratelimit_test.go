@@ -45,7 +45,7 @@ func TestRateIsReachedWithLateTimers(t *testing.T) {
 			got += fx.completeAfter(3*time.Millisecond, edge)
 		}
 		if got > want || got < want*99/100 {
-			t.Errorf("%s: %d attempts in a second", limit, got)
+			t.Errorf("%s: %d attempts in a second, want %d to %d", limit, got, want*99/100, want)
 		}
 	}
 }
@@ -55,15 +55,26 @@ func TestWaitingForRateIsNeitherDemandNorStall(t *testing.T) {
 	fx, edge := newRateFixture(t, "1/1h", 10)
 	for range 2 {
 		if got := fx.completeAfter(5*time.Hour, edge); got != 1 {
-			t.Fatalf("%d attempts after a long pause", got)
+			t.Fatalf("%d attempts after a long pause, want 1", got)
 		}
 	}
 	fx.advanceClock(59*time.Minute, edge)
 	fx.changeLeader()
 	d := fx.demand()
-	if d.GetQueued() != 0 || d.GetRateLimited() != 8 || d.GetNextTryInMs() != 60_000 || d.GetStall() != nil ||
-		fx.assigner.longestWaits(fx.machine, fx.now)["f"] != 0 {
-		t.Errorf("demand: %v", d)
+	if d.GetQueued() != 0 {
+		t.Errorf("Queued = %d, want 0", d.GetQueued())
+	}
+	if d.GetRateLimited() != 8 {
+		t.Errorf("RateLimited = %d, want 8", d.GetRateLimited())
+	}
+	if d.GetNextTryInMs() != 60_000 {
+		t.Errorf("NextTryInMs = %d, want 60000", d.GetNextTryInMs())
+	}
+	if d.GetStall() != nil {
+		t.Errorf("Stall = %v, want none", d.GetStall())
+	}
+	if wait := fx.assigner.longestWaits(fx.machine, fx.now)["f"]; wait != 0 {
+		t.Errorf("longest wait = %s, want 0", wait)
 	}
 }
 
@@ -73,8 +84,12 @@ func TestReplicasThatCannotKeepUpWithRateAreDemand(t *testing.T) {
 	for range 30 {
 		fx.advanceClock(20*time.Millisecond, edge)
 	}
-	if d := fx.demand(); d.GetRunning() != 20 || d.GetQueued() != 50 {
-		t.Errorf("demand: %v", d)
+	d := fx.demand()
+	if d.GetRunning() != 20 {
+		t.Errorf("Running = %d, want 20", d.GetRunning())
+	}
+	if d.GetQueued() != 50 {
+		t.Errorf("Queued = %d, want 50", d.GetQueued())
 	}
 }
 
@@ -84,21 +99,28 @@ func TestUnsentAttemptDoesNotCountAgainstRate(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.report(edge, fx.sendGrants(edge)[0], connectionRefused())
 	if got := fx.completeAfter(time.Second, edge); got != 1 {
-		t.Errorf("%d attempts", got)
+		t.Errorf("%d attempts a second after the refused connection, want 1", got)
 	}
 }
 
 func TestCallsWaitWhileRateIsInvalid(t *testing.T) {
 	t.Parallel()
 	fx, edge := newRateFixture(t, "fast", 0)
-	if fx.acceptWithDirectGrantAndFault("f", edge, noFault) != nil || fx.completeAfter(time.Hour, edge) != 0 {
-		t.Fatal("the call has started")
+	if fx.acceptWithDirectGrantAndFault("f", edge, noFault) != nil {
+		t.Fatal("the call got a direct grant although the rate is invalid")
 	}
-	if d := fx.demand(); d.GetQueued() != 0 || d.GetHasNextTry() {
-		t.Errorf("demand: %v", d)
+	if got := fx.completeAfter(time.Hour, edge); got != 0 {
+		t.Fatalf("%d attempts while the rate is invalid, want 0", got)
+	}
+	d := fx.demand()
+	if d.GetQueued() != 0 {
+		t.Errorf("Queued while the rate is invalid = %d, want 0", d.GetQueued())
+	}
+	if d.GetHasNextTry() {
+		t.Error("HasNextTry while the rate is invalid = true, want false")
 	}
 	fx.setRateLimit("")
-	if fx.completeAfter(0, edge) != 1 {
-		t.Error("the call still waits")
+	if got := fx.completeAfter(0, edge); got != 1 {
+		t.Errorf("%d attempts after the rate was removed, want 1", got)
 	}
 }

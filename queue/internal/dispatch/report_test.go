@@ -51,9 +51,7 @@ func TestAbsenceCountsFromFirstCompleteTable(t *testing.T) {
 	if orphans := fx.assigner.findOrphans(fx.now); len(orphans) > 0 {
 		t.Errorf("findOrphans() = %v, want none", orphans)
 	}
-	if c := fx.getCall(ids[0]); c.State != fsm.Delayed {
-		t.Errorf("the attempt has not timed out: %+v", c)
-	}
+	fx.wantState("after its attempt's timeout, the call", ids[0], fsm.Delayed)
 }
 
 func TestSuccessCountsIfTimeoutIsCommittedFirst(t *testing.T) {

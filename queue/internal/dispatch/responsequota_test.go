@@ -50,20 +50,29 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	d.omitResponsesOverQuota(commands)
 	for i, wantRetained := range map[int]bool{0: true, 1: false, 3: true} {
 		finish := commands[i].(raftcmd.Finish)
-		if finish.Outcome != raftcmd.OutcomeSucceeded || finish.Status != 203 {
-			t.Errorf("outcome of command %d changed: %+v", i, finish)
+		if finish.Outcome != raftcmd.OutcomeSucceeded {
+			t.Errorf("Outcome of command %d = %v, want %v", i, finish.Outcome, raftcmd.OutcomeSucceeded)
+		}
+		if finish.Status != 203 {
+			t.Errorf("Status of command %d = %d, want 203", i, finish.Status)
 		}
 		if wantRetained {
-			if len(finish.Response) != 10-5*(i/3) { // 10 bytes for command 0, and 5 for command 3
-				t.Errorf("response %d has %d bytes", i, len(finish.Response))
+			want := 10 - 5*(i/3) // 10 bytes for command 0, and 5 for command 3
+			if len(finish.Response) != want {
+				t.Errorf("response %d has %d bytes, want %d", i, len(finish.Response), want)
 			}
 			continue
 		}
 		// StoredAnswer is the stored form of a response. Omitted holds the reason why its body was not kept.
 		var stored wire.StoredAnswer
-		if err := proto.Unmarshal(finish.Response, &stored); err != nil || stored.GetStatus() != 203 ||
-			stored.GetOmitted() != "over quota" {
-			t.Errorf("response %d: %v, %v", i, &stored, err)
+		if err := proto.Unmarshal(finish.Response, &stored); err != nil {
+			t.Fatalf("decoding response %d: %v", i, err)
+		}
+		if stored.GetStatus() != 203 {
+			t.Errorf("Status of response %d = %d, want 203", i, stored.GetStatus())
+		}
+		if want := "over quota"; stored.GetOmitted() != want {
+			t.Errorf("Omitted of response %d = %q, want %q", i, stored.GetOmitted(), want)
 		}
 	}
 }

@@ -305,9 +305,7 @@ func (s *simulation) scheduleCallback(att *attempt, behavior callBehavior) {
 				return
 			}
 			s.callBack(att, true)
-			if c := s.getCall(att.ID); c.State != fsm.Succeeded {
-				s.t.Fatalf("after a late success: %+v", c)
-			}
+			s.wantState("after a late success, the call", att.ID, fsm.Succeeded)
 		})
 	}
 }
@@ -333,7 +331,7 @@ func (s *simulation) checkWaits() {
 
 func (s *simulation) endWait(replica string) {
 	if since, ok := s.unusedSince[replica]; ok && s.now.Sub(since) > s.maxWait {
-		s.t.Fatalf("calls waited for %s beside a free slot of %s", s.now.Sub(since), replica)
+		s.t.Fatalf("calls waited for %s beside a free slot of %s, want at most %s", s.now.Sub(since), replica, s.maxWait)
 	}
 	delete(s.unusedSince, replica)
 }
@@ -412,8 +410,15 @@ func (s *simulation) checkFinalStates() {
 		// A call that has used up its only retry by itself has none left for a crash.
 		hadNoRetryLeft := behavior >= failsOnce && c.MaxAttempts == 2 && isDroppedConnection(c.LastError)
 		wantSuccess := (behavior == succeeds || behavior >= callsBack) && !hadNoRetryLeft
-		if (c.State == fsm.Succeeded) != wantSuccess || c.Attempts != s.timesSent[id] || c.Attempts > c.MaxAttempts {
-			s.t.Fatalf("call with behavior %d, sent %d times: %+v", behavior, s.timesSent[id], c)
+		if got := c.State == fsm.Succeeded; got != wantSuccess {
+			s.t.Fatalf("call with behavior %d: succeeded = %t, want %t: %+v", behavior, got, wantSuccess, c)
+		}
+		if c.Attempts != s.timesSent[id] {
+			s.t.Fatalf("call with behavior %d: Attempts = %d, want %d, one for each request: %+v",
+				behavior, c.Attempts, s.timesSent[id], c)
+		}
+		if c.Attempts > c.MaxAttempts {
+			s.t.Fatalf("call with behavior %d: Attempts = %d, want at most %d: %+v", behavior, c.Attempts, c.MaxAttempts, c)
 		}
 	}
 	q := s.assigner.queues["f"]

@@ -25,8 +25,14 @@ func TestCallbackOfEndedProcessIsNoWorkOfItsSuccessor(t *testing.T) {
 	expect := func(awaiting, abandoned uint64, working int) {
 		t.Helper()
 		d := fx.assigner.queues["f"].currentDemand(fx.now)
-		if d.GetAwaiting() != awaiting || d.GetAbandoned() != abandoned || len(d.GetWorkingReplicas()) != working {
-			t.Fatalf("demand: %v", d)
+		if d.GetAwaiting() != awaiting {
+			t.Fatalf("Awaiting = %d, want %d", d.GetAwaiting(), awaiting)
+		}
+		if d.GetAbandoned() != abandoned {
+			t.Fatalf("Abandoned = %d, want %d", d.GetAbandoned(), abandoned)
+		}
+		if len(d.GetWorkingReplicas()) != working {
+			t.Fatalf("WorkingReplicas = %v, want %d of them", d.GetWorkingReplicas(), working)
 		}
 	}
 	setInstance("first")
@@ -43,6 +49,6 @@ func TestCallbackOfEndedProcessIsNoWorkOfItsSuccessor(t *testing.T) {
 	fx.advanceClock(31*time.Second, edge)
 	expect(0, 0, 0)
 	if left := fx.assigner.queues["f"].formerInstances; len(left) > 0 {
-		t.Errorf("ended attempts are remembered: %v", left)
+		t.Errorf("formerInstances after all attempts have ended = %v, want none", left)
 	}
 }

@@ -90,9 +90,7 @@ func TestSyncSlotsOfEndedSessionAreReassigned(t *testing.T) {
 	edgeA, edgeB := fx.connectEdge("edge-0", 10), fx.connectEdge("edge-1", 10)
 	fx.assigner.handleSlotReport(edgeA, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
 	fx.takeSlotGrants(edgeB)
-	if got, _ := fx.takeSlotGrants(edgeA); got != "f/f-0:4 " {
-		t.Fatalf("the first edge was given %q", got)
-	}
+	fx.wantSlotGrants(edgeA, "f/f-0:4 ")
 	fx.assigner.handleSlotReport(edgeB, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
 	version := fx.wantSlotGrants(edgeA, "f/f-0:2 ")
 	fx.wantSlotGrants(edgeB, "")
@@ -103,8 +101,11 @@ func TestSyncSlotsOfEndedSessionAreReassigned(t *testing.T) {
 	fx.wantSlotGrants(edgeB, "f/f-0:4 ")
 	version = fx.assigner.syncSlots.version
 	fx.assigner.handleSlotReport(edgeB, slotReport(version, "f"), fx.now)
-	if len(fx.assigner.syncSlots.poolsByFunction) != 0 || fx.assigner.syncSlots.poolCount != 0 {
-		t.Errorf("%d empty pools remain", fx.assigner.syncSlots.poolCount)
+	if n := len(fx.assigner.syncSlots.poolsByFunction); n != 0 {
+		t.Errorf("%d functions have pools after all slots were released, want 0", n)
+	}
+	if n := fx.assigner.syncSlots.poolCount; n != 0 {
+		t.Errorf("poolCount after all slots were released = %d, want 0", n)
 	}
 }
 
@@ -157,14 +158,14 @@ func TestSingleSyncSlotRotatesBetweenEdges(t *testing.T) {
 		fx.takeSlotGrants(edgeB)
 	}
 	if firstGrants != "f/:1 " {
-		t.Fatalf("given %q", firstGrants)
+		t.Fatalf("first slot grants = %q, want %q", firstGrants, "f/:1 ")
 	}
 	fx.assigner.handleSlotReport(holder, slotReport(version, "f", poolReport("", 1, 1)), fx.now)
 	revocation := ""
 	for range 4 {
 		nextTickAt := fx.assigner.nextTickTime()
 		if nextTickAt.Sub(fx.now) > time.Second {
-			t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
+			t.Fatalf("the next tick is in %s, want at most 1s", nextTickAt.Sub(fx.now))
 		}
 		fx.advanceClock(nextTickAt.Sub(fx.now), edgeA, edgeB)
 		revocation, version = fx.takeSlotGrants(holder)
@@ -173,7 +174,7 @@ func TestSingleSyncSlotRotatesBetweenEdges(t *testing.T) {
 		}
 	}
 	if revocation != "f/:0 " {
-		t.Fatalf("the slot's holder was sent %q", revocation)
+		t.Fatalf("the slot's holder was sent %q, want the revocation %q", revocation, "f/:0 ")
 	}
 	fx.wantSlotGrants(waiter, "")
 	fx.assigner.handleSlotReport(holder, slotReport(version, "f", poolReport("", 0, 1)), fx.now)

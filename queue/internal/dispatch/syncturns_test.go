@@ -61,8 +61,8 @@ func TestEdgesTakeTurnsWhateverCallsLast(t *testing.T) {
 							e.lastCallAt = fx.now
 							e.callEndsAt = fx.now.Add(duration)
 						}
-						if waited := fx.now.Sub(e.lastCallAt); waited > 3*duration+time.Second {
-							t.Fatalf("edge %s has started no call for %s", e.Name, waited)
+						if waited, limit := fx.now.Sub(e.lastCallAt), 3*duration+time.Second; waited > limit {
+							t.Fatalf("edge %s has started no call for %s, want at most %s", e.Name, waited, limit)
 						}
 					}
 					fx.advanceClock(25 * time.Millisecond)

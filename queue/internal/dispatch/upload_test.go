@@ -18,7 +18,7 @@ func (fx *fixture) putPart(id byte, owner *session, partNumber uint32) {
 		Number:  partNumber,
 		Data:    []byte("part"),
 	}); r[0].Code != fsm.OK {
-		fx.t.Fatalf("part %d: %+v", partNumber, r[0])
+		fx.t.Fatalf("result of part %d = %+v, want code OK", partNumber, r[0])
 	}
 }
 
@@ -53,7 +53,7 @@ func TestIdleUploadIsDropped(t *testing.T) {
 	fx.putPart(2, edge, 0)
 	fx.putPart(1, edge, 1) // a new part restarts the timeout
 	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(time.Minute)) {
-		t.Errorf("the next tick is too late, in %s", nextTickAt.Sub(fx.now))
+		t.Errorf("the next tick is in %s, want at most 1m", nextTickAt.Sub(fx.now))
 	}
 	fx.advanceInSteps(59*time.Second, edge)
 	fx.wantUploads(2)
@@ -93,7 +93,7 @@ func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	fx.assigner.tick(fx.now)
 	b := fx.assigner.nextBatch(fx.now)
 	if len(b.uploadDrops) != 1 {
-		t.Fatalf("batch %+v", b)
+		t.Fatalf("the batch drops %d uploads, want 1", len(b.uploadDrops))
 	}
 	fx.putPart(1, edge, 1) // committed before the drop
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)

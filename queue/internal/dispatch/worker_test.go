@@ -18,15 +18,17 @@ func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
 	// otherEdge submits a call and offers to make the first attempt itself. reserved is nil if that is
 	// declined.
 	if _, reserved, _ := fx.acceptWithDirectGrant("f", otherEdge); reserved != nil {
-		t.Error("another edge makes the first attempt")
+		t.Error("an edge without the worker's connection got a direct grant")
 	}
 	for range 3 {
 		fx.acceptCall("f")
 	}
 	// Commit the grants, each of which lets an edge make one attempt.
 	fx.proposeUntilIdle()
-	if viaWorkerEdge, viaOther := len(fx.sendGrants(workerEdge)), len(fx.sendGrants(otherEdge)); viaWorkerEdge != 3 ||
-		viaOther != 1 {
-		t.Errorf("the worker's edge delivers %d calls, and the other edge %d", viaWorkerEdge, viaOther)
+	if got := len(fx.sendGrants(workerEdge)); got != 3 {
+		t.Errorf("the worker's edge delivers %d calls, want 3", got)
+	}
+	if got := len(fx.sendGrants(otherEdge)); got != 1 {
+		t.Errorf("the other edge delivers %d calls, want 1", got)
 	}
 }

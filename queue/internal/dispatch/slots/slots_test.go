@@ -82,15 +82,15 @@ func TestSingleSlotRotates(t *testing.T) {
 		t.Fatalf("next rotation after %v, want %v", nextRotationAt.Sub(rotationStart), RotationInterval)
 	}
 	if grants, _ := p.Plan(1, nextRotationAt, 3, Related{}); formatGrants(grants) != "1:0 " {
-		t.Fatalf("at the next rotation: %q", formatGrants(grants))
+		t.Fatalf("grants at the next rotation = %q, want %q", formatGrants(grants), "1:0 ")
 	}
 	p.RecordReport(1, 1, 1, 3) // its call is still running
 	if grants, _ := p.Plan(1, nextRotationAt, 4, Related{}); len(grants) > 0 {
-		t.Fatalf("before the slot was released: %q", formatGrants(grants))
+		t.Fatalf("grants before the slot was released = %q, want none", formatGrants(grants))
 	}
 	p.RecordReport(1, 0, 1, 3)
 	if grants, _ := p.Plan(1, nextRotationAt, 5, Related{}); formatGrants(grants) != "2:1 " {
-		t.Fatalf("after the slot was released: %q", formatGrants(grants))
+		t.Fatalf("grants after the slot was released = %q, want %q", formatGrants(grants), "2:1 ")
 	}
 }
 
@@ -242,7 +242,7 @@ func TestLimitHoldsAndSlotsAreFullyUsed(t *testing.T) {
 				used += e.usedSlots
 			}
 			if used > sim.limit {
-				t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
+				t.Fatalf("seed %d: %d concurrent calls, want at most %d", seed, used, sim.limit)
 			}
 		}
 		sim.checkFairnessUnderLoad(t, seed)
@@ -282,7 +282,7 @@ func (sim *simulation) checkFairnessUnderLoad(t *testing.T, seed uint64) {
 			used += e.usedSlots
 		}
 		if used > sim.limit {
-			t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
+			t.Fatalf("seed %d: %d concurrent calls under load, want at most %d", seed, used, sim.limit)
 		}
 	}
 	// It may take two rotations until every edge has its share, so the minimum counts only 38 of the 40.
