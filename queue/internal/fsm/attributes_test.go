@@ -15,8 +15,11 @@ func TestAttributesLastAsLongAsTheirCall(t *testing.T) {
 	load := func(s memStore) *Machine {
 		t.Helper()
 		loaded, err := Load(m.AppliedIndex(), s.forEachRecord)
-		if err != nil || loaded.Hash() != m.Hash() {
-			t.Fatalf("the loaded state differs: %v", err)
+		if err != nil {
+			t.Fatalf("loading the state: %v", err)
+		}
+		if loaded.Hash() != m.Hash() {
+			t.Fatalf("hash of the loaded state = %x, want %x", loaded.Hash(), m.Hash())
 		}
 		return loaded
 	}
@@ -26,7 +29,7 @@ func TestAttributesLastAsLongAsTheirCall(t *testing.T) {
 		store.applyOps(ops)
 		for _, machine := range []*Machine{m, load(store)} {
 			if call, _ := machine.Call(id); machine.AttributesOf(call) != want {
-				t.Fatalf("after %+v: %q, want %q", c, machine.AttributesOf(call), want)
+				t.Fatalf("attributes after %+v = %q, want %q", c, machine.AttributesOf(call), want)
 			}
 		}
 		return results[0].IssuedID
@@ -46,8 +49,11 @@ func TestAttributesLastAsLongAsTheirCall(t *testing.T) {
 
 	leftByOlderRelease := maps.Clone(store[BucketCallAttributes])
 	apply(raftcmd.CollectGarbage{FinishedBeforeUnixMs: 2}, "")
-	if len(store[BucketCallAttributes])+len(m.attributesBySeq) != 0 {
-		t.Error("attributes outlive their call")
+	if n := len(store[BucketCallAttributes]); n != 0 {
+		t.Errorf("the store holds the attributes of %d calls after garbage collection, want 0", n)
+	}
+	if n := len(m.attributesBySeq); n != 0 {
+		t.Errorf("the machine holds the attributes of %d calls after garbage collection, want 0", n)
 	}
 	store[BucketCallAttributes] = leftByOlderRelease
 	if len(load(store).attributesBySeq) != 0 {

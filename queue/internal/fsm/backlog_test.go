@@ -28,8 +28,12 @@ func TestBacklogMatchesMapModel(t *testing.T) {
 			t.Fatalf("call %d: found %t, want %t", seq, ok, isPresent[seq])
 		}
 		if ok {
-			if compact := b.remove(position); compact.seq != seq || compact.id != id(seq) {
-				t.Fatalf("removed %+v, want %d", compact, seq)
+			compact := b.remove(position)
+			if compact.seq != seq {
+				t.Fatalf("seq of the removed call = %d, want %d", compact.seq, seq)
+			}
+			if compact.id != id(seq) {
+				t.Fatalf("ID of the removed call = %s, want %s", compact.id, id(seq))
 			}
 			delete(isPresent, seq)
 		}
@@ -47,20 +51,29 @@ func TestBacklogMatchesMapModel(t *testing.T) {
 		}
 		lastSeq, iteratedCount := uint64(0), 0
 		for compact := range b.all() {
-			if compact.seq <= lastSeq || !isPresent[compact.seq] {
-				t.Fatalf("%d after %d", compact.seq, lastSeq)
+			if compact.seq <= lastSeq {
+				t.Fatalf("all() yields call %d after %d, want ascending order", compact.seq, lastSeq)
+			}
+			if !isPresent[compact.seq] {
+				t.Fatalf("all() yields call %d, which was removed", compact.seq)
 			}
 			lastSeq = compact.seq
 			iteratedCount++
 		}
-		if iteratedCount != len(isPresent) || b.callCount != iteratedCount {
-			t.Fatalf("iterated %d calls, size is %d, want %d", iteratedCount, b.callCount, len(isPresent))
+		if iteratedCount != len(isPresent) {
+			t.Fatalf("all() yields %d calls, want %d", iteratedCount, len(isPresent))
+		}
+		if b.callCount != iteratedCount {
+			t.Fatalf("callCount = %d, want %d", b.callCount, iteratedCount)
 		}
 		for s := range isPresent {
 			remove(s)
 		}
-		if b.approxBytes() > 64<<10 || b.callCount != 0 {
-			t.Fatalf("%d bytes for %d calls", b.approxBytes(), b.callCount)
+		if b.approxBytes() > 64<<10 {
+			t.Fatalf("the drained backlog takes %d bytes, want at most 64 KiB", b.approxBytes())
+		}
+		if b.callCount != 0 {
+			t.Fatalf("callCount of the drained backlog = %d, want 0", b.callCount)
 		}
 	}
 }
@@ -87,7 +100,7 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m.Hash() != wantHash {
-		t.Fatalf("hash is %x, sum of record hashes is %x", m.Hash(), wantHash)
+		t.Fatalf("Hash() = %x, want the sum of the record hashes, %x", m.Hash(), wantHash)
 	}
 	// The values are indexes into the list below; -1 stands for m.
 	stateByHash := map[uint64]int{m.Hash(): -1}
@@ -108,12 +121,15 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 		for bit := range length * 8 {
 			value[bit/8] ^= 1 << (bit % 8)
 			if recordHash(BucketCall, key, value) == baseHash {
-				t.Fatalf("bit %d of %d bytes changes nothing", bit, length)
+				t.Fatalf("flipping bit %d of %d bytes does not change the record's hash", bit, length)
 			}
 			value[bit/8] ^= 1 << (bit % 8)
 		}
-		if recordHash(BucketCall, key, append(value, 0)) == baseHash || recordHash(BucketLock, key, value) == baseHash {
-			t.Fatal("length or bucket changes nothing")
+		if recordHash(BucketCall, key, append(value, 0)) == baseHash {
+			t.Fatalf("appending a zero to %d bytes does not change the record's hash", length)
+		}
+		if recordHash(BucketLock, key, value) == baseHash {
+			t.Fatalf("moving %d bytes to another bucket does not change the record's hash", length)
 		}
 	}
 }

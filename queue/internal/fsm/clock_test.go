@@ -42,17 +42,25 @@ func TestRewindClockKeepsDeadlinesAndLowersLastActivity(t *testing.T) {
 	}
 	apply(correctMs, delayedAccept(2, correctMs, "after"))
 	for id, wantDueMs := range map[byte]int64{1: aheadMs + 1000, 2: correctMs + 1000} {
-		if c, _ := m.Call(raftcmd.ID{id}); c.State != Delayed || c.NextAttemptUnixMs != wantDueMs {
-			t.Errorf("call %d is %+v, want it to wait until %d", id, c, wantDueMs)
+		c, _ := m.Call(raftcmd.ID{id})
+		if c.State != Delayed {
+			t.Errorf("state of call %d = %v, want %v", id, c.State, Delayed)
+		}
+		if c.NextAttemptUnixMs != wantDueMs {
+			t.Errorf("call %d waits until %d, want %d", id, c.NextAttemptUnixMs, wantDueMs)
 		}
 	}
 	for _, key := range []string{"before", "after"} {
 		if r := apply(correctMs, delayedAccept(3, correctMs, key)); !r.IsDuplicate {
-			t.Errorf("the key %q is forgotten: %+v", key, r)
+			t.Errorf("result of reusing the key %q = %+v, want a duplicate", key, r)
 		}
 	}
 	apply(correctMs+5, recordActivity(correctMs+5))
-	if got := m.LastActivities(); len(got) != 1 || got[0].AtUnixMs != correctMs+5 {
-		t.Errorf("activities %+v, want one at %d", got, correctMs+5)
+	activities := m.LastActivities()
+	if len(activities) != 1 {
+		t.Fatalf("LastActivities() = %+v, want one", activities)
+	}
+	if got, want := activities[0].AtUnixMs, correctMs+5; got != want {
+		t.Errorf("the last activity is at %d, want %d", got, want)
 	}
 }

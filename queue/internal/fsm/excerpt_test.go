@@ -15,15 +15,26 @@ func TestExcerptLastsAsLongAsItsDeadLetter(t *testing.T) {
 		t.Helper()
 		results, _, ops := m.Apply(m.AppliedIndex()+1, raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}})
 		store.applyOps(ops)
-		if loaded, err := Load(m.AppliedIndex(), store.forEachRecord); err != nil || loaded.Hash() != m.Hash() {
-			t.Fatalf("after %+v, the loaded state differs: %v", c, err)
+		loaded, err := Load(m.AppliedIndex(), store.forEachRecord)
+		if err != nil {
+			t.Fatalf("loading the state after %+v: %v", c, err)
+		}
+		if loaded.Hash() != m.Hash() {
+			t.Fatalf("after %+v: hash of the loaded state = %x, want %x", c, loaded.Hash(), m.Hash())
 		}
 		usage := m.TotalUsage() // each payload has one byte
-		if len(store[BucketPayload]) != wantPayloads || usage.Bytes != uint64(wantPayloads) {
-			t.Fatalf("after %+v: %d payloads, usage %+v, want %d", c, len(store[BucketPayload]), usage, wantPayloads)
+		if n := len(store[BucketPayload]); n != wantPayloads {
+			t.Fatalf("after %+v: %d payloads are stored, want %d", c, n, wantPayloads)
 		}
-		if call, _ := m.Call(id); call.ResponseExpiresUnixMs != 0 || usage.ResponseBytes != 0 {
-			t.Fatalf("after %+v, the excerpt counts as a result for the caller", c)
+		if usage.Bytes != uint64(wantPayloads) {
+			t.Fatalf("after %+v: %d bytes are used, want %d", c, usage.Bytes, wantPayloads)
+		}
+		// The excerpt must not count as a result for the caller.
+		if call, _ := m.Call(id); call.ResponseExpiresUnixMs != 0 {
+			t.Fatalf("after %+v: ResponseExpiresUnixMs = %d, want 0", c, call.ResponseExpiresUnixMs)
+		}
+		if usage.ResponseBytes != 0 {
+			t.Fatalf("after %+v: ResponseBytes = %d, want 0", c, usage.ResponseBytes)
 		}
 		return results[0].IssuedID
 	}

@@ -28,9 +28,15 @@ func checkOrderingKeys(m *Machine) error {
 			}
 		}
 		holder, blocked, _ := m.KeyHolder(key.function, key.key)
+		if holder != want {
+			return fmt.Errorf("the key is held by %s, want %s, of %+v", holder, want, calls)
+		}
+		if blocked != len(calls)-1 {
+			return fmt.Errorf("the key blocks %d calls, want %d, of %+v", blocked, len(calls)-1, calls)
+		}
 		for _, c := range calls {
-			if holder != want || blocked != len(calls)-1 || c.IsBlocked != (c.ID != want) {
-				return fmt.Errorf("%s holds the key and blocks %d of %+v", holder, blocked, calls)
+			if wantBlocked := c.ID != want; c.IsBlocked != wantBlocked {
+				return fmt.Errorf("IsBlocked of call %s = %t, want %t", c.ID, c.IsBlocked, wantBlocked)
 			}
 		}
 	}
@@ -56,7 +62,7 @@ func TestOrderingKeySurvivesRedrivesAndRestarts(t *testing.T) {
 		store.applyOps(ops)
 		for _, c := range changes {
 			if c.WasBlocked != isBlocked[c.Call.ID] {
-				t.Fatalf("a change is missing before %+v", c)
+				t.Fatalf("WasBlocked = %t, want %t: a change is missing before %+v", c.WasBlocked, isBlocked[c.Call.ID], c)
 			}
 			isBlocked[c.Call.ID] = c.Call.IsBlocked
 		}
@@ -78,8 +84,11 @@ func TestOrderingKeySurvivesRedrivesAndRestarts(t *testing.T) {
 		}[random.IntN(5)])
 		if random.IntN(30) == 0 {
 			loaded, err := Load(m.appliedIndex, store.forEachRecord)
-			if err != nil || loaded.Hash() != m.Hash() {
-				t.Fatalf("the loaded state differs: %v", err)
+			if err != nil {
+				t.Fatalf("loading the state: %v", err)
+			}
+			if loaded.Hash() != m.Hash() {
+				t.Fatalf("hash of the loaded state = %x, want %x", loaded.Hash(), m.Hash())
 			}
 			m = loaded
 		}
@@ -92,6 +101,6 @@ func TestOrderingKeySurvivesRedrivesAndRestarts(t *testing.T) {
 		apply(redrive(raftcmd.ID{12}))
 	}
 	if n := m.functions["f"].keys.blocked[2].entries.Len(); n > 2*minEntriesToCompact {
-		t.Errorf("two blocked calls have %d entries", n)
+		t.Errorf("two blocked calls have %d entries, want at most %d", n, 2*minEntriesToCompact)
 	}
 }

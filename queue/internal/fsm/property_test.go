@@ -71,15 +71,23 @@ func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 		}
 
 		reloadedResults, reloadedChanges, reloadedOps := reloaded.Apply(index, b)
-		if !reflect.DeepEqual(results, reloadedResults) || !reflect.DeepEqual(changes, reloadedChanges) ||
-			!reflect.DeepEqual(ops, reloadedOps) {
-			t.Fatalf("seed %d, entry %d: the reloaded machine differs", seed, index)
+		if !reflect.DeepEqual(results, reloadedResults) {
+			t.Fatalf("seed %d, entry %d: results of the reloaded machine = %+v, want %+v",
+				seed, index, reloadedResults, results)
+		}
+		if !reflect.DeepEqual(changes, reloadedChanges) {
+			t.Fatalf("seed %d, entry %d: changes of the reloaded machine = %+v, want %+v",
+				seed, index, reloadedChanges, changes)
+		}
+		if !reflect.DeepEqual(ops, reloadedOps) {
+			t.Fatalf("seed %d, entry %d: writes of the reloaded machine = %+v, want %+v", seed, index, reloadedOps, ops)
 		}
 		for i, c := range b.Commands {
 			r, _, unbatchedOps := unbatched.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
 			unbatchedStore.applyOps(unbatchedOps)
 			if !reflect.DeepEqual(r[0], results[i]) {
-				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
+				t.Fatalf("seed %d, entry %d: result of command %d alone = %+v, want %+v as in its batch",
+					seed, index, i, r[0], results[i])
 			}
 		}
 		if err := checkInvariants(g.machine, store); err != nil {
@@ -94,13 +102,17 @@ func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 				return nil
 			})
 			if recordHashSum != g.machine.Hash() {
-				t.Fatalf("seed %d, entry %d: hash differs from the sum of the record hashes", seed, index)
+				t.Fatalf("seed %d, entry %d: Hash() = %x, want the sum of the record hashes, %x",
+					seed, index, g.machine.Hash(), recordHashSum)
 			}
 			reloaded = g.reload(t, seed, index, store)
 		}
 	}
-	if unbatched.Hash() != g.machine.Hash() || !reflect.DeepEqual(store, unbatchedStore) {
-		t.Fatalf("seed %d: splitting the batches made a difference", seed)
+	if got, want := unbatched.Hash(), g.machine.Hash(); got != want {
+		t.Fatalf("seed %d: hash of the unbatched machine = %x, want %x", seed, got, want)
+	}
+	if !reflect.DeepEqual(store, unbatchedStore) {
+		t.Fatalf("seed %d: splitting the batches changed the stored records", seed)
 	}
 }
 
@@ -143,14 +155,19 @@ func runLongSequence(t *testing.T, seed uint64, commands, entriesPerCheck int) {
 		for i, c := range b.Commands {
 			r, _, _ := unbatched.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
 			if !reflect.DeepEqual(r[0], results[i]) {
-				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
+				t.Fatalf("seed %d, entry %d: result of command %d alone = %+v, want %+v as in its batch",
+					seed, index, i, r[0], results[i])
 			}
 		}
 		if g.IntN(entriesPerCheck) > 0 && commands > 0 {
 			continue
 		}
-		if h := g.machine.Hash(); h != reloaded.Hash() || h != unbatched.Hash() {
-			t.Fatalf("seed %d, entry %d: hashes %x, reloaded %x, singly %x", seed, index, h, reloaded.Hash(), unbatched.Hash())
+		wantHash := g.machine.Hash()
+		if got := reloaded.Hash(); got != wantHash {
+			t.Fatalf("seed %d, entry %d: hash of the reloaded machine = %x, want %x", seed, index, got, wantHash)
+		}
+		if got := unbatched.Hash(); got != wantHash {
+			t.Fatalf("seed %d, entry %d: hash of the unbatched machine = %x, want %x", seed, index, got, wantHash)
 		}
 		if err := checkInvariants(g.machine, store); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
@@ -167,7 +184,7 @@ func (g *generator) reload(t *testing.T, seed, index uint64, store memStore) *Ma
 		t.Fatal(err)
 	}
 	if loaded.Hash() != g.machine.Hash() {
-		t.Fatalf("seed %d, entry %d: loaded state differs", seed, index)
+		t.Fatalf("seed %d, entry %d: hash of the loaded state = %x, want %x", seed, index, loaded.Hash(), g.machine.Hash())
 	}
 	if err := loaded.LoadResponseSizes(func(seq uint64) (uint64, error) {
 		return uint64(len(store[BucketPayload][string(numberKey(seq))])), nil
@@ -205,8 +222,10 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 		sameRequestIndex := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
 		usedBySameCaller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
 		switch {
-		case sameRequestIndex >= 0 && (!r.IsDuplicate || r.ID != uses[sameRequestIndex].id):
-			return errors.New("a duplicate was not recognized")
+		case sameRequestIndex >= 0 && !r.IsDuplicate:
+			return fmt.Errorf("result of a repeated request = %+v, want a duplicate", r)
+		case sameRequestIndex >= 0 && r.ID != uses[sameRequestIndex].id:
+			return fmt.Errorf("ID of a repeated request = %s, want %s", r.ID, uses[sameRequestIndex].id)
 		case sameRequestIndex >= 0:
 		case usedBySameCaller && r.Code != Conflict:
 			return errors.New("a caller reused a key for a different request without a conflict")
@@ -217,8 +236,10 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 			}
 			uses = append(uses, keyUse{a.ID, a.RequestHash, a.Caller, a.KeyExpiresUnixMs})
 		case r.Code == Conflict && a.Body != (raftcmd.Body{}): // the upload does not match, so the key stays unused
-		case r.Code != Full || a.MaxKeys == 0:
-			return errors.New("a new key was refused")
+		case r.Code != Full:
+			return fmt.Errorf("result for a new key = %+v, want code OK or Full", r)
+		case a.MaxKeys == 0:
+			return errors.New("a new key was refused as Full although keys are not limited")
 		}
 		model[pair] = uses
 	}
@@ -272,13 +293,15 @@ func checkUsage(m *Machine, store memStore) error {
 		}
 		add(name, k.isExternal, Usage{Keys: 1})
 	}
-	if total != m.TotalUsage() || external != m.ExternalUsage() {
-		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v",
-			total, external, m.TotalUsage(), m.ExternalUsage())
+	if got := m.TotalUsage(); got != total {
+		return fmt.Errorf("total usage = %+v, want %+v", got, total)
+	}
+	if got := m.ExternalUsage(); got != external {
+		return fmt.Errorf("external usage = %+v, want %+v", got, external)
 	}
 	for name := range m.functions {
 		if m.UsageOf(name) != functions[name] {
-			return fmt.Errorf("usage of %s is %+v, but the machine reports %+v", name, functions[name], m.UsageOf(name))
+			return fmt.Errorf("usage of %s = %+v, want %+v", name, m.UsageOf(name), functions[name])
 		}
 	}
 	return nil
@@ -296,13 +319,18 @@ func checkInvariants(m *Machine, store memStore) error {
 	// machine's counters.
 	gauges := map[string]*Counters{}
 	payloadCount := 0
-	isResponseConsistent := func(c Call) bool {
+	checkResponse := func(c Call) error {
 		if c.ResponseSeq == 0 {
-			return true
+			return nil
 		}
 		payloadCount++
-		_, ok := store[BucketPayload][string(numberKey(c.ResponseSeq))]
-		return ok && c.RetainResponse
+		if _, ok := store[BucketPayload][string(numberKey(c.ResponseSeq))]; !ok {
+			return fmt.Errorf("the response of %+v is missing from the store", c)
+		}
+		if !c.RetainResponse {
+			return fmt.Errorf("the response of %+v is retained although its caller did not ask for it", c)
+		}
+		return nil
 	}
 	checkParts := func(seq uint64, parts uint32, size uint64) error {
 		bytes := uint64(0)
@@ -314,8 +342,11 @@ func checkInvariants(m *Machine, store memStore) error {
 			bytes += uint64(len(value))
 			payloadCount++
 		}
-		if bytes != size || parts == 0 {
-			return errors.New("parts have the wrong total size")
+		if bytes != size {
+			return fmt.Errorf("the parts of body %d have %d bytes, want %d", seq, bytes, size)
+		}
+		if parts == 0 {
+			return fmt.Errorf("body %d has no parts, want at least one", seq)
 		}
 		return nil
 	}
@@ -339,10 +370,19 @@ func checkInvariants(m *Machine, store memStore) error {
 		}
 		uploadBytes += u.Bytes
 	}
+	uploads, bytes := m.UploadSizes()
+	if want := len(store[BucketUpload]); uploads != want {
+		return fmt.Errorf("the machine counts %d uploads, want %d as in the store", uploads, want)
+	}
+	if bytes != uploadBytes {
+		return fmt.Errorf("the machine counts %d bytes of uploads, want %d", bytes, uploadBytes)
+	}
 	// 100 bytes and 6 uploads are the limits that the generator puts into its commands.
-	if uploads, bytes := m.UploadSizes(); uploads != len(store[BucketUpload]) || bytes != uploadBytes || bytes > 100 ||
-		uploads > 6 {
-		return errors.New("uploads are miscounted or exceed their limits")
+	if bytes > 100 {
+		return fmt.Errorf("uploads take %d bytes, want at most 100", bytes)
+	}
+	if uploads > 6 {
+		return fmt.Errorf("there are %d uploads, want at most 6", uploads)
 	}
 	lastSeq := uint64(0)
 	for c := range m.UnfinishedCalls() {
@@ -350,8 +390,11 @@ func checkInvariants(m *Machine, store memStore) error {
 			return errors.New("unfinished calls are out of order")
 		}
 		lastSeq = c.Seq
-		if !isResponseConsistent(c) || c.ResponseSeq != 0 && c.State != AwaitingCallback {
-			return errors.New("retained response of an unfinished call is inconsistent")
+		if err := checkResponse(c); err != nil {
+			return err
+		}
+		if c.ResponseSeq != 0 && c.State != AwaitingCallback {
+			return fmt.Errorf("unfinished call = %+v, want a response only while it awaits a callback", c)
 		}
 		n := gauges[c.Function]
 		if n == nil {
@@ -361,12 +404,14 @@ func checkInvariants(m *Machine, store memStore) error {
 		// A previous state of 0 counts the call as new.
 		n.countTransition(0, c.State)
 		// Only a call with an attempt in progress has a fencing token.
-		if running := c.State == Running || c.State == AwaitingCallback; running != (c.Fence != 0) ||
-			(c.State == Running) != (c.Session != 0) {
-			return errors.New("fence or session does not match the state")
+		if running := c.State == Running || c.State == AwaitingCallback; running != (c.Fence != 0) {
+			return fmt.Errorf("call = %+v, want a fence exactly while an attempt is in progress", c)
+		}
+		if (c.State == Running) != (c.Session != 0) {
+			return fmt.Errorf("call = %+v, want a session exactly while it is running", c)
 		}
 		if (c.State == Delayed) != (c.NextAttemptUnixMs != 0) {
-			return errors.New("next attempt time does not match the state")
+			return fmt.Errorf("call = %+v, want a next attempt time exactly while it is delayed", c)
 		}
 		if _, ok := store[BucketPayload][string(numberKey(c.Seq))]; !ok {
 			return errors.New("payload of an unfinished call is missing")
@@ -380,13 +425,16 @@ func checkInvariants(m *Machine, store memStore) error {
 		if c.Body != nil {
 			return errors.New("a succeeded or cancelled call still has its body")
 		}
-		if !isResponseConsistent(c) || (c.ResponseSeq != 0) != (c.ResponseExpiresUnixMs != 0) {
-			return errors.New("retained response of a finished call is inconsistent")
+		if err := checkResponse(c); err != nil {
+			return err
+		}
+		if (c.ResponseSeq != 0) != (c.ResponseExpiresUnixMs != 0) {
+			return fmt.Errorf("finished call = %+v, want both a response and its expiry time, or neither", c)
 		}
 	}
 	for c := range m.DeadLetters() {
-		if !isResponseConsistent(c) {
-			return errors.New("retained response of a dead letter is inconsistent")
+		if err := checkResponse(c); err != nil {
+			return err
 		}
 		if _, ok := store[BucketPayload][string(numberKey(c.Seq))]; !ok {
 			return errors.New("payload of a dead letter is missing")
@@ -397,24 +445,31 @@ func checkInvariants(m *Machine, store memStore) error {
 		}
 	}
 	if payloadCount != len(store[BucketPayload]) {
-		return errors.New("payloads are left over")
+		return fmt.Errorf("the store holds %d payloads, want %d", len(store[BucketPayload]), payloadCount)
 	}
 	for _, n := range m.Counters() {
 		if !n.IsBalanced() {
 			return errors.New("counters are not balanced: " + n.Function)
 		}
-		want := cmp.Or(gauges[n.Function], &Counters{})
-		if n.Queued != want.Queued || n.Running != want.Running || n.Awaiting != want.Awaiting || n.Waiting != want.Waiting {
-			return errors.New("gauges are wrong: " + n.Function)
+		counted := cmp.Or(gauges[n.Function], &Counters{})
+		got := [4]uint64{n.Queued, n.Running, n.Awaiting, n.Waiting}
+		if want := [4]uint64{counted.Queued, counted.Running, counted.Awaiting, counted.Waiting}; got != want {
+			return fmt.Errorf("queued, running, awaiting and waiting calls of %s = %v, want %v", n.Function, got, want)
 		}
 	}
 	unfinished, finished, dead := m.CallCounts()
-	if unfinished+finished+dead != len(m.callsOutsideBacklog)+m.backlog.callCount ||
-		unfinished+finished+dead != len(store[BucketCall]) {
-		return errors.New("lists, index and store do not hold the same calls")
+	callCount := unfinished + finished + dead
+	if n := len(m.callsOutsideBacklog) + m.backlog.callCount; n != callCount {
+		return fmt.Errorf("the index holds %d calls, want %d as in the lists", n, callCount)
 	}
-	if len(m.idempotencyKeys) != m.keysByExpiry.Len() || len(m.idempotencyKeys) != len(store[BucketIdempotencyKey]) {
-		return errors.New("key map, expiry heap and store differ")
+	if n := len(store[BucketCall]); n != callCount {
+		return fmt.Errorf("the store holds %d calls, want %d as in the lists", n, callCount)
+	}
+	if n := m.keysByExpiry.Len(); n != len(m.idempotencyKeys) {
+		return fmt.Errorf("the expiry heap holds %d idempotency keys, want %d", n, len(m.idempotencyKeys))
+	}
+	if n := len(store[BucketIdempotencyKey]); n != len(m.idempotencyKeys) {
+		return fmt.Errorf("the store holds %d idempotency keys, want %d", n, len(m.idempotencyKeys))
 	}
 	liveSessions := map[uint64]bool{}
 	for _, s := range m.Sessions() {

@@ -23,8 +23,11 @@ var update = flag.Bool("update", false, "rewrite the expected output in testdata
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no scripts: %v", err)
+	if err != nil {
+		t.Fatalf("listing the scripts: %v", err)
+	}
+	if len(files) == 0 {
+		t.Fatal("no scripts match testdata/*.txt")
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -41,7 +44,7 @@ func TestScripts(t *testing.T) {
 				return
 			}
 			if got != string(content) {
-				t.Errorf("run with -update and review. Got:\n%s", got)
+				t.Errorf("the output differs from %s: run with -update and review. Got:\n%s", file, got)
 			}
 		})
 	}

@@ -42,7 +42,7 @@ func TestSelectFinishedPagesNewestFirst(t *testing.T) {
 		}
 	}
 	if m.callsByResponseExpiry.Len() == 0 {
-		t.Fatal("no response is retained")
+		t.Fatal("no response is retained, but the test needs some")
 	}
 	slices.SortFunc(finished, func(a, b Call) int {
 		return cmp.Or(cmp.Compare(b.FinishedUnixMs, a.FinishedUnixMs), cmp.Compare(b.Seq, a.Seq))

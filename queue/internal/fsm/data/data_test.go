@@ -106,10 +106,15 @@ func (fx *fixture) restart() {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	if loadedState := fsm.StateOf[*State](loaded); loaded.Hash() != fx.machine.Hash() ||
-		loadedState.totals != fx.state().totals ||
-		loadedState.usedBytes != fx.state().usedBytes {
-		fx.t.Fatalf("the loaded state differs: %+v, want %+v", loadedState.totals, fx.state().totals)
+	if got, want := loaded.Hash(), fx.machine.Hash(); got != want {
+		fx.t.Fatalf("hash of the loaded state = %x, want %x", got, want)
+	}
+	loadedState := fsm.StateOf[*State](loaded)
+	if got, want := loadedState.totals, fx.state().totals; got != want {
+		fx.t.Fatalf("totals of the loaded state = %+v, want %+v", got, want)
+	}
+	if got, want := loadedState.usedBytes, fx.state().usedBytes; got != want {
+		fx.t.Fatalf("usedBytes of the loaded state = %d, want %d", got, want)
 	}
 	fx.machine = loaded
 }
@@ -206,7 +211,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		newValue, code := oldValue.applyWrite(w)
 		if result := fx.wantCode(fmt.Sprint(step, w, oldValue), fx.write(w), code); code == fsm.OK {
 			if result.IssuedID <= highestETag {
-				t.Fatalf("step %d: the ETag %d follows %d", step, result.IssuedID, highestETag)
+				t.Fatalf("step %d: ETag = %d, want more than %d", step, result.IssuedID, highestETag)
 			}
 			highestETag = result.IssuedID
 			newValue.etag *= highestETag
@@ -218,8 +223,9 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		case 1, 2:
 			fx.removeExpired()
 		}
-		if content, it := fx.readValue(id); (modelValue{content, it.ETag, it.ExpiresAtMs}) != newValue {
-			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, newValue)
+		content, it := fx.readValue(id)
+		if got := (modelValue{content, it.ETag, it.ExpiresAtMs}); got != newValue {
+			t.Fatalf("step %d: value after %v = %+v, want %+v", step, w, got, newValue)
 		}
 	}
 	for id := range model {
@@ -233,10 +239,14 @@ func TestRandomWritesMatchModel(t *testing.T) {
 func (fx *fixture) wantEmpty() {
 	fx.t.Helper()
 	fx.restart()
-	if records, payloads := len(fx.store[fsm.BucketKindRecords]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
-		fx.state().UsedBytes() > 0 {
-		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged",
-			records, payloads, fx.state().UsedBytes())
+	if n := len(fx.store[fsm.BucketKindRecords]); n > 0 {
+		fx.t.Errorf("%d records are left, want 0", n)
+	}
+	if n := len(fx.store[fsm.BucketPayload]); n > 0 {
+		fx.t.Errorf("%d payloads are left, want 0", n)
+	}
+	if got := fx.state().UsedBytes(); got > 0 {
+		fx.t.Errorf("UsedBytes() = %d, want 0", got)
 	}
 }
 
@@ -262,18 +272,27 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	fx.wantCode("another key", increment("b", "1"), fsm.OK)
 	fx.restart()
 	// The Detail of an increment is the counter's new value.
-	if duplicate := increment("a", "1"); !duplicate.IsDuplicate || duplicate.Detail != "1" ||
-		duplicate.IssuedID != first.IssuedID {
-		t.Errorf("duplicate: %+v, original: %+v", duplicate, first)
+	duplicate := increment("a", "1")
+	if !duplicate.IsDuplicate {
+		t.Errorf("result of the repeated write = %+v, want a duplicate", duplicate)
+	}
+	if duplicate.Detail != "1" {
+		t.Errorf("the repeated write returns the counter %q, want 1", duplicate.Detail)
+	}
+	if duplicate.IssuedID != first.IssuedID {
+		t.Errorf("ETag of the repeated write = %d, want that of the first, %d", duplicate.IssuedID, first.IssuedID)
 	}
 	fx.wantCode("same key with a different request", increment("a", "2"), fsm.Invalid)
 	fx.wantCode("a third key exceeds the key limit", increment("c", "1"), fsm.Full)
-	if content, _ := fx.readValue("n"); content != "2" || fx.state().UsedBytes() != minChargedBytes {
-		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().UsedBytes())
+	if content, _ := fx.readValue("n"); content != "2" {
+		t.Errorf("counter after the refused writes = %q, want 2", content)
+	}
+	if got := fx.state().UsedBytes(); got != minChargedBytes {
+		t.Errorf("UsedBytes() = %d, want %d", got, minChargedBytes)
 	}
 	fx.nowMs += 10
 	if afterExpiry := increment("a", "2"); afterExpiry.Detail != "3" {
-		t.Errorf("after the key expired: %+v", afterExpiry)
+		t.Errorf("result after the key expired = %+v, want the counter at 3", afterExpiry)
 	}
 	fx.removeExpired()
 	fx.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
@@ -295,8 +314,12 @@ func TestStorageQuota(t *testing.T) {
 	fx.maxBytes = 0
 	fx.wantCode("a value that does not grow",
 		fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
-	if at, ok := fx.state().NextReclaimTime(); !ok || at != fx.nowMs+5 {
-		t.Errorf("next reclaim time is %d, %t", at, ok)
+	at, ok := fx.state().NextReclaimTime()
+	if !ok {
+		t.Fatal("NextReclaimTime() finds nothing, want the expiry of file b")
+	}
+	if want := fx.nowMs + 5; at != want {
+		t.Errorf("NextReclaimTime() = %d, want %d", at, want)
 	}
 }
 
@@ -323,9 +346,12 @@ func TestFileUploadIsAtomic(t *testing.T) {
 	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.nowMs+50)), fsm.OK)
 	// The replaced file's two parts remain until they are freed. The abandoned upload and the new file have
 	// one payload each.
-	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 ||
-		fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
-		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().UsedBytes())
+	if n := len(fx.store[fsm.BucketPayload]); n != 4 {
+		t.Errorf("%d payloads are stored, want 4: the old file has to stay for its readers", n)
+	}
+	const wantBytes = 2*wire.PartSize + 7 + minChargedBytes
+	if got := fx.state().UsedBytes(); got != wantBytes {
+		t.Errorf("UsedBytes() = %d, want %d, including the old file", got, wantBytes)
 	}
 	fx.restart()
 	fx.nowMs += 50
@@ -365,6 +391,6 @@ func TestListIsScopedToNamespace(t *testing.T) {
 		{setsTable, "", "b2", 0, 3000},
 	}
 	if got := fx.state().ExpiringSoon(4, fx.nowMs); !slices.Equal(got, want) {
-		t.Errorf("next items to expire: %v", got)
+		t.Errorf("ExpiringSoon(4) = %v, want %v", got, want)
 	}
 }

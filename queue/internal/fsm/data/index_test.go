@@ -65,16 +65,22 @@ func checkIndex(t *testing.T, idx *index, want map[string]Item, startKey string,
 	for r := range idx.expiringBy(&cutoffMs) {
 		gotExpiring = append(gotExpiring, string(r.key()))
 	}
-	if !slices.Equal(gotKeys, wantKeys) || !slices.Equal(gotExpiring, wantExpiring) || idx.earliestExpiry() != earliest {
-		t.Fatalf("from %s: %v, want %v\nexpiring by %d: %v, want %v\nearliest expiry %d, want %d",
-			startKey, gotKeys, wantKeys, cutoffMs, gotExpiring, wantExpiring, idx.earliestExpiry(), earliest)
+	if !slices.Equal(gotKeys, wantKeys) {
+		t.Fatalf("keys from %s = %v, want %v", startKey, gotKeys, wantKeys)
+	}
+	if !slices.Equal(gotExpiring, wantExpiring) {
+		t.Fatalf("keys expiring by %d = %v, want %v", cutoffMs, gotExpiring, wantExpiring)
+	}
+	if got := idx.earliestExpiry(); got != earliest {
+		t.Fatalf("earliestExpiry() = %d, want %d", got, earliest)
 	}
 	allocatedBytes := 0
 	for _, p := range idx.pages {
 		allocatedBytes += cap(p.data)
 	}
-	if allocatedBytes > 3*recordBytes+len(idx.pages)*2*pageGrowthBytes {
-		t.Fatalf("%d bytes of records use %d bytes in %d pages", recordBytes, allocatedBytes, len(idx.pages))
+	if limit := 3*recordBytes + len(idx.pages)*2*pageGrowthBytes; allocatedBytes > limit {
+		t.Fatalf("%d bytes of records use %d bytes in %d pages, want at most %d bytes",
+			recordBytes, allocatedBytes, len(idx.pages), limit)
 	}
 }
 
@@ -97,8 +103,12 @@ func FuzzRecord(f *testing.F) {
 		if !ok {
 			return
 		}
-		if decoded, ok := it.encodeRecord().decodeItem(); !ok || decoded != it {
-			t.Errorf("%+v is read back as %+v", it, decoded)
+		decoded, ok := it.encodeRecord().decodeItem()
+		if !ok {
+			t.Fatalf("the record of %+v cannot be decoded", it)
+		}
+		if decoded != it {
+			t.Errorf("decoded item = %+v, want %+v", decoded, it)
 		}
 	})
 }

@@ -54,7 +54,7 @@ func TestCounters(t *testing.T) {
 		{"", addDecimal("1"), "Value is not a decimal number."},
 	} {
 		if newValue, errorMessage := updateCounter(c.oldValue, c.write); newValue+errorMessage != c.want {
-			t.Errorf("%q with %v: %q %q, want %q", c.oldValue, c.write, newValue, errorMessage, c.want)
+			t.Errorf("updateCounter(%q, %v) = %q, %q, want %q", c.oldValue, c.write, newValue, errorMessage, c.want)
 		}
 	}
 }
@@ -69,8 +69,11 @@ func FuzzDecimals(f *testing.F) {
 		if errorMessage != "" {
 			return
 		}
-		if reparsed, _ := addDecimals(sum, "0"); reparsed != sum || !looksLikeNumber([]byte(sum)) {
-			t.Errorf("%q + %q is %q, and is read back as %q", a, b, sum, reparsed)
+		if reparsed, _ := addDecimals(sum, "0"); reparsed != sum {
+			t.Errorf("%q + %q is read back as %q, want %q", a, b, reparsed, sum)
+		}
+		if !looksLikeNumber([]byte(sum)) {
+			t.Errorf("%q + %q = %q, want text that looksLikeNumber accepts", a, b, sum)
 		}
 	})
 }

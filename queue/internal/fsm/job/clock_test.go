@@ -59,7 +59,7 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 			t.Errorf("%s: sent to the scaler again: %t, want %t", name, isResent, want)
 		}
 		if r := fx.apply(fireChange(1, 2, 1, correctTime+c.wantLastDueMs+1, 0))[0]; r.Code != fsm.OK {
-			t.Errorf("%s: the next due time: %+v", name, r)
+			t.Errorf("%s: result of firing the next due time = %+v, want code OK", name, r)
 		}
 	}
 }

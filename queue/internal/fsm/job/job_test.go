@@ -131,17 +131,26 @@ func TestRunLifecycle(t *testing.T) {
 		}
 	}
 	j := fx.state().Jobs()["daisy"]
-	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.UnfinishedCount() != 0 {
-		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.UnfinishedCount(), want)
+	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want {
+		t.Errorf("Counts = %+v, want %+v", j.Counts, want)
+	}
+	if got := j.UnfinishedCount(); got != 0 {
+		t.Errorf("UnfinishedCount() = %d, want 0", got)
 	}
 	if duplicate := fx.apply(submitChange(1))[0]; !duplicate.IsDuplicate {
-		t.Errorf("a repeated submit is %+v", duplicate)
+		t.Errorf("result of a repeated submit = %+v, want a duplicate", duplicate)
 	}
 	// Cancelling a finished run deletes it. The store keeps runs 2 and 3, their payloads, and bookkeeping
 	// records.
-	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK ||
-		results[1].Code != fsm.NotFound || len(fx.store) != 8 {
-		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(fx.store))
+	results := fx.apply(cancelChange(1), cancelChange(1))
+	if results[0].Code != fsm.OK {
+		t.Errorf("result of cancelling a finished run = %+v, want code OK", results[0])
+	}
+	if results[1].Code != fsm.NotFound {
+		t.Errorf("result of cancelling the deleted run = %+v, want code NotFound", results[1])
+	}
+	if len(fx.store) != 8 {
+		t.Errorf("%d records are left, want 8", len(fx.store))
 	}
 }
 
@@ -154,8 +163,8 @@ func TestRequeuedRunKeepsItsPosition(t *testing.T) {
 	for _, run := range fx.state().Jobs()["daisy"].Queued {
 		order = append(order, run.GetId()[15])
 	}
-	if !reflect.DeepEqual(order, []byte{1, 2, 3}) {
-		t.Errorf("the order is %v", order)
+	if want := []byte{1, 2, 3}; !reflect.DeepEqual(order, want) {
+		t.Errorf("order of the queued runs = %v, want %v", order, want)
 	}
 }
 
@@ -178,15 +187,21 @@ func TestOldRunsAreDeleted(t *testing.T) {
 	}
 	fx.nowMs += minRetentionMs + 1
 	cleanUp()
-	if j := fx.state().Jobs()["daisy"]; len(j.Finished) != maxFinishedRuns || j.Finished[0].GetId()[15] != 10 ||
-		len(fx.state().runs) != maxFinishedRuns {
-		t.Errorf("%d are left", len(j.Finished))
+	finished := fx.state().Jobs()["daisy"].Finished
+	if len(finished) != maxFinishedRuns {
+		t.Fatalf("the job keeps %d finished runs, want %d", len(finished), maxFinishedRuns)
+	}
+	if got := finished[0].GetId()[15]; got != 10 {
+		t.Errorf("the oldest remaining run is number %d, want 10", got)
+	}
+	if n := len(fx.state().runs); n != maxFinishedRuns {
+		t.Errorf("the state keeps %d runs, want %d", n, maxFinishedRuns)
 	}
 	fx.nowMs += maxRetentionMs + 1
 	for cleanUp() > 0 {
 	}
 	if remainingRuns := len(fx.state().runs); remainingRuns != 0 {
-		t.Errorf("%d are left after a week", remainingRuns)
+		t.Errorf("%d runs are left after a week, want 0", remainingRuns)
 	}
 }
 
@@ -222,18 +237,34 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 		}
 		s := fx.state()
 		if !sameSchedules(s, reloaded) {
-			t.Fatalf("seed %d: the records give the schedules %v, the machine has %v", seed, reloaded.schedules, s.schedules)
+			t.Fatalf("seed %d: reloaded schedules = %v, want %v", seed, reloaded.schedules, s.schedules)
 		}
 		for name, j := range s.Jobs() {
 			if j.Accepted != j.Succeeded+j.Failed+j.Cancelled+uint64(j.UnfinishedCount()) {
-				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.UnfinishedCount())
+				t.Fatalf("seed %d: counts = %+v and %d unfinished, want Accepted to be the sum of the others",
+					seed, j.Counts, j.UnfinishedCount())
 			}
 			reloadedJob := reloaded.Jobs()[name]
-			if reloadedJob == nil || j.Counts != reloadedJob.Counts || j.UnfinishedExternal != reloadedJob.UnfinishedExternal ||
-				!equalRuns(j.Queued, reloadedJob.Queued) ||
-				!equalRuns(j.Active, reloadedJob.Active) || !equalRuns(j.Finished, reloadedJob.Finished) ||
-				s.highestEpoch != reloaded.highestEpoch {
-				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, reloadedJob, j)
+			if reloadedJob == nil {
+				t.Fatalf("seed %d: job %s is missing from the reloaded state", seed, name)
+			}
+			if reloadedJob.Counts != j.Counts {
+				t.Fatalf("seed %d: reloaded Counts = %+v, want %+v", seed, reloadedJob.Counts, j.Counts)
+			}
+			if got, want := reloadedJob.UnfinishedExternal, j.UnfinishedExternal; got != want {
+				t.Fatalf("seed %d: reloaded UnfinishedExternal = %v, want %v", seed, got, want)
+			}
+			if !equalRuns(j.Queued, reloadedJob.Queued) {
+				t.Fatalf("seed %d: reloaded queued runs = %v, want %v", seed, reloadedJob.Queued, j.Queued)
+			}
+			if !equalRuns(j.Active, reloadedJob.Active) {
+				t.Fatalf("seed %d: reloaded active runs = %v, want %v", seed, reloadedJob.Active, j.Active)
+			}
+			if !equalRuns(j.Finished, reloadedJob.Finished) {
+				t.Fatalf("seed %d: reloaded finished runs = %v, want %v", seed, reloadedJob.Finished, j.Finished)
+			}
+			if reloaded.highestEpoch != s.highestEpoch {
+				t.Fatalf("seed %d: reloaded highestEpoch = %d, want %d", seed, reloaded.highestEpoch, s.highestEpoch)
 			}
 		}
 	}
@@ -289,9 +320,9 @@ func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 	} {
 		callsBefore := fx.machine.TotalUsage().Calls
 		fx.apply(step.change)
-		if enqueuedCalls := fx.machine.TotalUsage().Calls - callsBefore; enqueuedCalls !=
-			map[bool]uint64{true: 1}[step.wantCallback] {
-			t.Errorf("%s enqueued %d calls", step.name, enqueuedCalls)
+		want := map[bool]uint64{true: 1}[step.wantCallback]
+		if got := fx.machine.TotalUsage().Calls - callsBefore; got != want {
+			t.Errorf("%s: %d calls were enqueued, want %d", step.name, got, want)
 		}
 	}
 }

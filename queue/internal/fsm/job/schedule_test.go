@@ -138,7 +138,7 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	fx.nowMs += 100
 	fx.apply(configureChange(2, 2, 3))
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
-		t.Errorf("there are %s, want %s", got, want)
+		t.Errorf("schedules after the second configuration = %s, want %s", got, want)
 	}
 	fx.apply(&wire.JobChange{
 		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: 2, Unavailable: "no rights"}},
@@ -147,18 +147,22 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 		t.Errorf("while no job can be run there are %s, want %s", got, want)
 	}
 	if got := fx.apply(dropChange(3))[0]; got.Code != fsm.NotFound {
-		t.Errorf("a caller dropped a schedule of a configuration: %+v", got)
+		t.Errorf("result of dropping a configured schedule = %+v, want code NotFound", got)
 	}
 	fx.apply(configureChange(2))
 	fx.apply(putChange(4))
 	if got, want := formatSchedules(), "9:1@0 4:5@100"; got != want {
 		t.Errorf("without configurations there are %s, want %s: positions are never reused", got, want)
 	}
-	if after := fx.state().SchedulesAfter(1); len(after) != 1 || after[0].GetPlace() != 5 {
-		t.Errorf("schedules after position 1: %v", after)
+	after := fx.state().SchedulesAfter(1)
+	if len(after) != 1 {
+		t.Fatalf("SchedulesAfter(1) = %v, want one schedule", after)
+	}
+	if got := after[0].GetPlace(); got != 5 {
+		t.Errorf("the schedule after position 1 is at position %d, want 5", got)
 	}
 	if fx.state().Config().GetSchedules() != nil {
-		t.Error("schedules are kept twice")
+		t.Error("the stored configuration holds a second copy of the schedules")
 	}
 }
 
@@ -219,10 +223,10 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 			formatted = append(formatted, text)
 		}
 		if got := strings.Join(formatted, " "); got != step.want {
-			t.Errorf("%s: there are %s, want %s", step.name, got, step.want)
+			t.Errorf("%s: schedules = %s, want %s", step.name, got, step.want)
 		}
 	}
 	if run := fx.state().Schedule(testID(12)).GetLastRun(); run != nil {
-		t.Errorf("a schedule has the run of another key: %x", run)
+		t.Errorf("LastRun of schedule 12 = %x, want none: only another key has had a run", run)
 	}
 }

@@ -35,23 +35,33 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	}
 	// The state rebuilt from the stored records must equal the one in memory, which fx embeds.
 	loaded := fx.reloadState()
-	if !proto.Equal(loaded.meta, fx.meta) ||
-		!proto.Equal(loaded.functions["f"].StatsFunction, fx.functions["f"].StatsFunction) {
-		t.Error("the records differ from the state")
+	if !proto.Equal(loaded.meta, fx.meta) {
+		t.Errorf("reloaded metadata = %v, want %v", loaded.meta, fx.meta)
+	}
+	if got, want := loaded.functions["f"].StatsFunction, fx.functions["f"].StatsFunction; !proto.Equal(got, want) {
+		t.Errorf("reloaded function = %v, want %v", got, want)
 	}
 	if r := fx.report(2, termStart, oneReplica, oneCall); r.Code != fsm.OK {
-		t.Fatalf("a new scaler's report: %+v", r)
+		t.Fatalf("result of a new scaler's report = %+v, want code OK", r)
 	}
 	fx.nowMs += minuteMs
 	// The ranges are the periods that statistics cover: the last hour and the last week. Sender 1's call now
 	// lies in the future, so only sender 2's is counted.
 	for r := range numRanges {
-		if total := fx.total("f", r); total.Calls != 1 || total.ReplicaMs != minuteMs {
-			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
+		total := fx.total("f", r)
+		if total.Calls != 1 {
+			t.Errorf("%s: Calls = %d, want 1", r, total.Calls)
+		}
+		if total.ReplicaMs != minuteMs {
+			t.Errorf("%s: ReplicaMs = %d, want %d", r, total.ReplicaMs, minuteMs)
 		}
 	}
 	// A function is observed while a scaler reports on it, and awake while it has replicas.
-	if observedMs, awakeMs := fx.observedAndAwakeMs("f"); observedMs != minuteMs || awakeMs != minuteMs {
-		t.Errorf("watched for %d ms and awake for %d ms, want a minute", observedMs, awakeMs)
+	observedMs, awakeMs := fx.observedAndAwakeMs("f")
+	if observedMs != minuteMs {
+		t.Errorf("observed for %d ms, want %d", observedMs, minuteMs)
+	}
+	if awakeMs != minuteMs {
+		t.Errorf("awake for %d ms, want %d", awakeMs, minuteMs)
 	}
 }

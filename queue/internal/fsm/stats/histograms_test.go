@@ -73,10 +73,10 @@ func TestHistogramsDoNotAffectStepsOrExceedLimit(t *testing.T) {
 	for i := range 1000 {
 		applyRandomReport(random, with, without)
 		if !reflect.DeepEqual(with.stepsOnly(), without.records) {
-			t.Fatalf("the steps differ after report %d", i)
+			t.Fatalf("the steps with and without histograms differ after report %d", i)
 		}
-		if with.MemoryBytes() > max(with.maxBytes, without.MemoryBytes()) {
-			t.Fatalf("%d bytes after report %d, with a limit of %d", with.MemoryBytes(), i, with.maxBytes)
+		if got, limit := with.MemoryBytes(), max(with.maxBytes, without.MemoryBytes()); got > limit {
+			t.Fatalf("MemoryBytes() after report %d = %d, want at most %d", i, got, limit)
 		}
 	}
 }
@@ -91,8 +91,11 @@ func TestVersion1DropsHistogramsOfChangedPagesOnly(t *testing.T) {
 	fx.report(1, timedCallsEntry("changed", time.Second))
 	*fx.State = *fx.reloadState()
 	for r := range numRanges {
-		if calls, samples := fx.total("", r).Calls, fx.durations(r).Calls.Count(); calls != 4 || samples != 2 {
-			t.Errorf("%v: %d calls and %d samples, want 4 and 2", r, calls, samples)
+		if calls := fx.total("", r).Calls; calls != 4 {
+			t.Errorf("%v: Calls = %d, want 4", r, calls)
+		}
+		if samples := fx.durations(r).Calls.Count(); samples != 2 {
+			t.Errorf("%v: the histogram has %d samples, want 2", r, samples)
 		}
 	}
 }
@@ -106,9 +109,15 @@ func TestOldestHistogramsAreDroppedFirst(t *testing.T) {
 	fx.maxBytes = fx.MemoryBytes() - 1
 	fx.report(1)
 	*fx.State = *fx.reloadState()
-	if h := fx.durations(Week).Calls; fx.total("f", Week).Calls != 2 || h.Count() != 1 ||
-		h[histogram.BucketOf(time.Second)] != 1 {
-		t.Errorf("%+v, with the histogram %v", fx.total("f", Week), h)
+	h := fx.durations(Week).Calls
+	if got := fx.total("f", Week).Calls; got != 2 {
+		t.Errorf("calls in the last week = %d, want 2", got)
+	}
+	if h.Count() != 1 {
+		t.Errorf("the histogram has %d samples, want 1", h.Count())
+	}
+	if got := h[histogram.BucketOf(time.Second)]; got != 1 {
+		t.Errorf("the bucket of the newer call has %d samples, want 1", got)
 	}
 }
 
@@ -121,15 +130,22 @@ func TestInvalidDurationsAreIgnored(t *testing.T) {
 		fx.report(1, entry)
 	}
 	fx.report(1, wakeEntry("f", -1), wakeEntry("f", float32(math.NaN())), wakeEntry("f", math.MaxFloat32))
-	if total := fx.total("f", Hour); total.Calls != 3 || total.Wakes != 3 || len(fx.histograms) > 0 {
-		t.Errorf("%+v, with the histograms %v", total, fx.histograms)
+	total := fx.total("f", Hour)
+	if total.Calls != 3 {
+		t.Errorf("Calls = %d, want 3", total.Calls)
+	}
+	if total.Wakes != 3 {
+		t.Errorf("Wakes = %d, want 3", total.Wakes)
+	}
+	if len(fx.histograms) > 0 {
+		t.Errorf("histograms = %v, want none", fx.histograms)
 	}
 }
 
 func TestMalformedHistogramsAreNotLoaded(t *testing.T) {
 	for _, p := range []pageHistograms{{3, 1, 1}, {0x80}, {1, 1}, make([]byte, stepsPerPage*histogramsPerStep+1)} {
 		if p.isValid() {
-			t.Errorf("%v is valid", p)
+			t.Errorf("isValid(%v) = true, want false", p)
 		}
 	}
 }
@@ -158,8 +174,11 @@ func TestBusyFunctionWithHistogramsFitsIn160KiB(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	heapBytes := int64(after.HeapAlloc - before.HeapAlloc)
 	t.Logf("%d bytes are accounted for, and %d are used", s.MemoryBytes(), heapBytes)
-	if s.MemoryBytes() > 160<<10 || heapBytes > s.MemoryBytes()*11/10 {
-		t.Error("the histograms are too large")
+	if s.MemoryBytes() > 160<<10 {
+		t.Errorf("MemoryBytes() = %d, want at most 160 KiB", s.MemoryBytes())
+	}
+	if limit := s.MemoryBytes() * 11 / 10; heapBytes > limit {
+		t.Errorf("the state takes %d bytes of heap, want at most %d", heapBytes, limit)
 	}
 	runtime.KeepAlive(fx)
 }

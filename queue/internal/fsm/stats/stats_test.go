@@ -213,11 +213,18 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 		b.keepsHistograms = a.keepsHistograms
 		entry := applyRandomReport(random, a, b)
 		*b.State = *b.reloadState()
-		if !reflect.DeepEqual(a.records, b.records) || a.MemoryBytes() != b.MemoryBytes() {
-			t.Fatalf("the nodes differ after entry %d: %v", i, entry)
+		if !reflect.DeepEqual(a.records, b.records) {
+			t.Fatalf("the records of the two nodes differ after entry %d: %v", i, entry)
 		}
-		if total := a.total("", Hour); total.ReplicaMs < 0 || math.IsNaN(total.CallSeconds) {
-			t.Fatalf("after entry %d: %+v", i, total)
+		if got, want := b.MemoryBytes(), a.MemoryBytes(); got != want {
+			t.Fatalf("after entry %d (%v): MemoryBytes() of the restarted node = %d, want %d", i, entry, got, want)
+		}
+		total := a.total("", Hour)
+		if total.ReplicaMs < 0 {
+			t.Fatalf("ReplicaMs after entry %d = %d, want at least 0", i, total.ReplicaMs)
+		}
+		if math.IsNaN(total.CallSeconds) {
+			t.Fatalf("CallSeconds after entry %d = NaN, want a number", i)
 		}
 	}
 }
@@ -254,11 +261,15 @@ func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 		lateTermStart := termStartEntry()
 		lateTermStart.AtMs = -1000 // one second before the report, and so before the second scaler's term
 		if result := fx.report(1, lateTermStart, replicaCountEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
-			t.Errorf("%s: the previous scaler's report has the result %+v", name, result)
+			t.Errorf("%s: result of the previous scaler's report = %+v, want code Stale", name, result)
 		}
 		fx.nowMs += hourMs
-		if observedMs, awakeMs := fx.observedAndAwakeMs(""); observedMs != c.wantObservedMs || awakeMs != c.wantObservedMs {
-			t.Errorf("%s: watched for %d ms and awake for %d, want %d", name, observedMs, awakeMs, c.wantObservedMs)
+		observedMs, awakeMs := fx.observedAndAwakeMs("")
+		if observedMs != c.wantObservedMs {
+			t.Errorf("%s: observed for %d ms, want %d", name, observedMs, c.wantObservedMs)
+		}
+		if awakeMs != c.wantObservedMs {
+			t.Errorf("%s: awake for %d ms, want %d", name, awakeMs, c.wantObservedMs)
 		}
 	}
 }
@@ -270,15 +281,21 @@ func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
 		fx.report(1, entry)
 		fx.nowMs += hourMs
 	}
-	if observedMs, awakeMs := fx.observedAndAwakeMs("f"); observedMs != 2*hourMs || awakeMs != hourMs {
-		t.Errorf("watched for %d ms and awake for %d", observedMs, awakeMs)
+	observedMs, awakeMs := fx.observedAndAwakeMs("f")
+	if observedMs != 2*hourMs {
+		t.Errorf("observed for %d ms, want %d", observedMs, 2*hourMs)
+	}
+	if awakeMs != hourMs {
+		t.Errorf("awake for %d ms, want %d", awakeMs, hourMs)
 	}
 	fx.report(1, deletionEntry("f"))
 	fx.nowMs += 8 * 24 * hourMs
 	fx.report(1, termEndEntry())
-	// Only the metadata record remains.
-	if fx.HasFunction("f") || len(fx.records) != 1 {
-		t.Errorf("%d records are left", len(fx.records))
+	if fx.HasFunction("f") {
+		t.Error("the function is still known eight days after its deletion")
+	}
+	if len(fx.records) != 1 {
+		t.Errorf("%d records are left, want only the metadata record", len(fx.records))
 	}
 }
 
@@ -310,8 +327,17 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 	memoryBytes := heapBytes() - heapBefore
 	t.Logf("%d bytes of records, %d of memory", storedBytes, memoryBytes)
 	// Each of the 100 functions has 1368 steps (360 for the hour and 1008 for the week) of 28 bytes.
-	if storedBytes < 100*1368*28 || max(storedBytes, memoryBytes) > 4<<20 || s.MemoryBytes() != fx.MemoryBytes() {
-		t.Errorf("want all steps, in at most %d bytes", 4<<20)
+	if want := 100 * 1368 * 28; storedBytes < want {
+		t.Errorf("the records take %d bytes, want at least %d for all steps", storedBytes, want)
+	}
+	if storedBytes > 4<<20 {
+		t.Errorf("the records take %d bytes, want at most 4 MiB", storedBytes)
+	}
+	if memoryBytes > 4<<20 {
+		t.Errorf("the state takes %d bytes of heap, want at most 4 MiB", memoryBytes)
+	}
+	if got, want := s.MemoryBytes(), fx.MemoryBytes(); got != want {
+		t.Errorf("MemoryBytes() of the reloaded state = %d, want %d", got, want)
 	}
 	runtime.KeepAlive(fx)
 }
@@ -325,14 +351,25 @@ func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	fx.maxBytes = 30 * pageBytes
 	fx.report(1, replicaCountEntry("f", 2), callsEntry("f", 5, 1))
 	observedMs, awakeMs := fx.observedAndAwakeMs("f")
-	if fx.MemoryBytes() > fx.maxBytes || observedMs < 20*hourMs || observedMs > 30*hourMs || awakeMs != observedMs ||
-		fx.total("f", Hour).Calls != 5 {
-		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", fx.MemoryBytes(), observedMs, awakeMs, fx.total("f", Hour))
+	if fx.MemoryBytes() > fx.maxBytes {
+		t.Errorf("MemoryBytes() = %d, want at most %d", fx.MemoryBytes(), fx.maxBytes)
+	}
+	if observedMs < 20*hourMs || observedMs > 30*hourMs {
+		t.Errorf("observed for %d ms, want %d to %d", observedMs, 20*hourMs, 30*hourMs)
+	}
+	if awakeMs != observedMs {
+		t.Errorf("awake for %d ms, want all of the observed %d", awakeMs, observedMs)
+	}
+	if got := fx.total("f", Hour).Calls; got != 5 {
+		t.Errorf("calls in the last hour = %d, want 5", got)
 	}
 	fx.maxBytes = 0
 	fx.report(1)
-	if len(fx.records) > 0 || !fx.IsEmpty() {
-		t.Errorf("%d records remain with a size limit of 0", len(fx.records))
+	if len(fx.records) > 0 {
+		t.Errorf("%d records remain with a size limit of 0, want none", len(fx.records))
+	}
+	if !fx.IsEmpty() {
+		t.Error("IsEmpty() with a size limit of 0 = false, want true")
 	}
 }
 
@@ -347,7 +384,7 @@ func TestMeasuredUsageIsAveragedAndResourceRequestsAreReplaced(t *testing.T) {
 		{usage(100, maxSamples, false), usage(300, math.MaxInt64, false), usage(200, maxSamples, false)},
 	} {
 		if got := mergeResourceUsage(c[0], c[1]); !proto.Equal(got, c[2]) {
-			t.Errorf("%v and %v make %v", c[0], c[1], got)
+			t.Errorf("mergeResourceUsage(%v, %v) = %v, want %v", c[0], c[1], got, c[2])
 		}
 	}
 }

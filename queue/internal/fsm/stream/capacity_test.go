@@ -48,7 +48,7 @@ func (n *node) sweep() {
 	command := &wire.StreamCommand{Command: &wire.StreamCommand_SweepUnixMs{SweepUnixMs: n.nowMs}}
 	n.apply(n.encode(command, nil))
 	if dueAtMs, ok := n.state().NextSweep(command); ok && dueAtMs <= n.nowMs {
-		n.t.Error("another sweep is due at once")
+		n.t.Errorf("the next sweep is due at %d, want it after this one, at %d", dueAtMs, n.nowMs)
 	}
 }
 
@@ -74,17 +74,31 @@ func TestEvictionOrder(t *testing.T) {
 			got[i] = n.state().Stream(name).Info().Bytes / 1000
 		}
 		if got != step.want {
-			t.Fatalf("the streams hold %v messages after %+v", got, step)
+			t.Fatalf("after publishing %d to %s, the streams hold %v messages, want %v",
+				step.count, step.stream, got, step.want)
 		}
 	}
-	if got := n.subscription("dead"); got.GapsByCapacity != 10 || got.LastGapLimit != settingCapacity {
-		t.Errorf("ten dead letters were evicted: %+v", got)
+	dead := n.subscription("dead")
+	if dead.GapsByCapacity != 10 {
+		t.Errorf("GapsByCapacity = %d, want 10 for the evicted dead letters", dead.GapsByCapacity)
+	}
+	if dead.LastGapLimit != settingCapacity {
+		t.Errorf("LastGapLimit = %q, want %q", dead.LastGapLimit, settingCapacity)
 	}
 	n.maxBytes /= 2
 	n.sweep()
-	if result, got := n.publish("paused"), n.subscription("paused"); result.Code != fsm.Full || got.Lag != 90 ||
-		got.RetentionGapCount != 0 || n.state().UsedBytes() != 90_000 {
-		t.Errorf("with less capacity, a publisher gets %+v, and the subscription is %+v", result, got)
+	if result := n.publish("paused"); result.Code != fsm.Full {
+		t.Errorf("with less capacity, a publisher got %+v, want code Full", result)
+	}
+	paused := n.subscription("paused")
+	if paused.Lag != 90 {
+		t.Errorf("Lag with less capacity = %d, want 90", paused.Lag)
+	}
+	if paused.RetentionGapCount != 0 {
+		t.Errorf("RetentionGapCount with less capacity = %d, want 0", paused.RetentionGapCount)
+	}
+	if got := n.state().UsedBytes(); got != 90_000 {
+		t.Errorf("UsedBytes() with less capacity = %d, want 90000", got)
 	}
 }
 
@@ -102,7 +116,7 @@ func TestBacklogsLeaveSpaceForOtherStreams(t *testing.T) {
 	}
 	n.process("public", raftcmd.OutcomeSucceeded)
 	if got := n.fill("public", 40, 50); got != 40 {
-		t.Errorf("after its subscriber has caught up, the stream accepts %d messages", got)
+		t.Errorf("after its subscriber has caught up, the stream accepts %d messages, want 40", got)
 	}
 }
 
@@ -112,14 +126,21 @@ func TestRetriedMessageDoesNotPinProcessedOnes(t *testing.T) {
 	n.process("s", raftcmd.OutcomeRetry)
 	for range 300 {
 		if result := n.publish("s"); result.Code != fsm.OK {
-			t.Fatalf("a publisher got %+v", result)
+			t.Fatalf("a publisher got %+v, want code OK", result)
 		}
 		n.process("s", raftcmd.OutcomeSucceeded)
 	}
 	n = n.restart()
 	n.apply(n.startAttempt(n.calls()[0].ID, raftcmd.OutcomeRetry))
-	if calls := n.calls(); len(calls) != 1 || calls[0].State != fsm.Delayed || n.subscription("s").RetentionGapCount != 0 {
-		t.Errorf("the first message must still be retried: %+v", calls)
+	calls := n.calls()
+	if len(calls) != 1 {
+		t.Fatalf("calls = %+v, want only that of the first message", calls)
+	}
+	if calls[0].State != fsm.Delayed {
+		t.Errorf("state of the first message's call = %v, want %v", calls[0].State, fsm.Delayed)
+	}
+	if got := n.subscription("s").RetentionGapCount; got != 0 {
+		t.Errorf("RetentionGapCount = %d, want 0", got)
 	}
 }
 
@@ -131,8 +152,14 @@ func TestLossesNameTheirLimit(t *testing.T) {
 	n.sweep()
 	n.nowMs += 3_600_000
 	n.sweep()
-	if got := n.restart().subscription("s"); got.GapsByLength != 3 || got.GapsByAge != 4 ||
-		got.LastGapLimit != "SlimFaas/StreamMaxAge" {
-		t.Errorf("the subscription is %+v", got)
+	sub := n.restart().subscription("s")
+	if sub.GapsByLength != 3 {
+		t.Errorf("GapsByLength = %d, want 3", sub.GapsByLength)
+	}
+	if sub.GapsByAge != 4 {
+		t.Errorf("GapsByAge = %d, want 4", sub.GapsByAge)
+	}
+	if want := "SlimFaas/StreamMaxAge"; sub.LastGapLimit != want {
+		t.Errorf("LastGapLimit = %q, want %q", sub.LastGapLimit, want)
 	}
 }

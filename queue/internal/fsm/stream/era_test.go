@@ -10,8 +10,11 @@ func TestMessageIDsDoNotRepeatAfterRestores(t *testing.T) {
 		result := n.publish("s")
 		id := Generation(result.ID).MessageID(result.IssuedID)
 		calls := n.calls()
-		if delivery, _ := DeliveryOf(calls[len(calls)-1]); issued[id] || delivery.MessageID != id {
-			t.Fatalf("%s is repeated, or differs from the delivered ID %s", id, delivery.MessageID)
+		if issued[id] {
+			t.Fatalf("the message ID %s was issued twice", id)
+		}
+		if delivery, _ := DeliveryOf(calls[len(calls)-1]); delivery.MessageID != id {
+			t.Fatalf("delivered message ID = %s, want %s", delivery.MessageID, id)
 		}
 		issued[id] = true
 		return Generation(result.ID)
@@ -24,8 +27,12 @@ func TestMessageIDsDoNotRepeatAfterRestores(t *testing.T) {
 			n.sweep()
 			n.sequenceFloor = 0
 		}
-		if publish(n) != publish(n.restart()) || n.state().Stream("s").Info().GenerationOf(1) != original {
-			t.Errorf("restore %d: the generation must change once, and only for new messages", i)
+		restored := publish(n)
+		if got := publish(n.restart()); got != restored {
+			t.Errorf("restore %d: generation after a restart = %v, want it to stay %v", i, got, restored)
+		}
+		if got := n.state().Stream("s").Info().GenerationOf(1); got != original {
+			t.Errorf("restore %d: generation of the first message = %v, want it to stay %v", i, got, original)
 		}
 		if i == 3 {
 			backup = n

@@ -27,8 +27,15 @@ func TestIdempotencyKeys(t *testing.T) {
 		t.Helper()
 		command := n.appendCommand(name, n.newKeyedAppend(key, anonymousPercent), 1)
 		for range 2 { // an edge repeats the command after a change of leader
-			if got := n.apply(command)[0]; got.Code != fsm.OK || got.IssuedID != number || got.Detail != detail {
-				t.Fatalf("got %+v, want message %d and %q", got, number, detail)
+			got := n.apply(command)[0]
+			if got.Code != fsm.OK {
+				t.Fatalf("key %s on stream %s: result = %+v, want code OK", key, name, got)
+			}
+			if got.IssuedID != number {
+				t.Fatalf("key %s on stream %s: message number = %d, want %d", key, name, got.IssuedID, number)
+			}
+			if got.Detail != detail {
+				t.Fatalf("key %s on stream %s: Detail = %q, want %q", key, name, got.Detail, detail)
 			}
 			n = n.restart()
 		}
@@ -43,8 +50,11 @@ func TestIdempotencyKeys(t *testing.T) {
 	expect("a", "1", 50, 1, wire.PublishKeyRepeated) // although the message has left the stream
 
 	call := raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f", AcceptOptions: raftcmd.AcceptOptions{Key: "1", MaxKeys: 1}}
-	if got := n.apply(call)[0]; got.Code != fsm.OK || n.machine.TotalUsage().Keys != 1 {
-		t.Errorf("the keys of streams count against those of calls: %+v", got)
+	if got := n.apply(call)[0]; got.Code != fsm.OK {
+		t.Errorf("result of the first call with a key = %+v, want code OK: streams have their own quota", got)
+	}
+	if got := n.machine.TotalUsage().Keys; got != 1 {
+		t.Errorf("calls use %d keys, want 1", got)
 	}
 	n.nowMs += 60_000
 	expect("a", "1", 50, 4, wire.PublishKeyStored)

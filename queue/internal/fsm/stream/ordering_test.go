@@ -38,8 +38,11 @@ func TestOtherKeysPassUpToLimitOfBlockedMessages(t *testing.T) {
 	n = n.restart()
 	holder := n.expectUnblocked(2)[0]
 	keys := n.state().KeysFillingWindows("f")
-	if o := n.state().Overflows()["f"]; o != (Overflow{BehindKeys: 1}) || !slices.Equal(keys, []uint64{holder.OrderingKey}) {
-		t.Errorf("overflow %+v behind the keys %v", o, keys)
+	if got, want := n.state().Overflows()["f"], (Overflow{BehindKeys: 1}); got != want {
+		t.Errorf("overflow = %+v, want %+v", got, want)
+	}
+	if want := []uint64{holder.OrderingKey}; !slices.Equal(keys, want) {
+		t.Errorf("KeysFillingWindows() = %v, want %v", keys, want)
 	}
 	n.apply(n.startAttempt(holder.ID, raftcmd.OutcomeSucceeded))
 	n.expectUnblocked(3)

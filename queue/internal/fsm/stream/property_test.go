@@ -134,10 +134,14 @@ func (s *simulation) step(commands []raftcmd.Command) {
 	callsBefore := s.calls()
 	s.restarting.nowMs = s.nowMs
 	results, restartedResults := s.apply(commands...), s.restarting.apply(commands...)
-	if !reflect.DeepEqual(results, restartedResults) || s.machine.Hash() != s.restarting.machine.Hash() ||
-		!reflect.DeepEqual(describeAll(s.state()), describeAll(s.restarting.state())) {
-		s.t.Fatalf("the restarted node differs: %+v %+v, want %+v %+v",
-			restartedResults, describeAll(s.restarting.state()), results, describeAll(s.state()))
+	if !reflect.DeepEqual(results, restartedResults) {
+		s.t.Fatalf("results of the restarted node = %+v, want %+v", restartedResults, results)
+	}
+	if got, want := describeAll(s.restarting.state()), describeAll(s.state()); !reflect.DeepEqual(got, want) {
+		s.t.Fatalf("streams of the restarted node = %+v, want %+v", got, want)
+	}
+	if got, want := s.restarting.machine.Hash(), s.machine.Hash(); got != want {
+		s.t.Fatalf("hash of the restarted node = %x, want %x", got, want)
 	}
 	_, isStreamCommand := commands[len(commands)-1].(raftcmd.KindCommand)
 	wasDead := map[[2]uint64]bool{}
@@ -220,9 +224,12 @@ func (s *simulation) checkSubscription(
 			s.t.Fatalf("message %d is a call although it is not owed: %+v", number, got)
 		}
 	}
+	if got.RetentionGapCount < model.gaps {
+		s.t.Fatalf("RetentionGapCount = %d, want at least %d: %+v", got.RetentionGapCount, model.gaps, got)
+	}
 	// Only a lack of capacity removes dead letters, which the model does not predict.
-	if got.RetentionGapCount < model.gaps || got.RetentionGapCount > model.gaps && s.maxBytes >= 1<<20 {
-		s.t.Fatalf("%d messages were lost: %+v", model.gaps, got)
+	if s.maxBytes >= 1<<20 && got.RetentionGapCount > model.gaps {
+		s.t.Fatalf("RetentionGapCount with ample capacity = %d, want %d: %+v", got.RetentionGapCount, model.gaps, got)
 	}
 	model.gaps = got.RetentionGapCount
 	if got.GapsByCapacity > model.evicted && !slices.Contains(slices.Collect(maps.Values(wasDead)), true) {
@@ -231,11 +238,17 @@ func (s *simulation) checkSubscription(
 	model.evicted = got.GapsByCapacity
 	isCaughtUp := sub.record.GetNext() > info.Last
 	switch {
-	case got.AcknowledgedThrough >= firstOwed || got.AcknowledgedThrough+1 < info.First,
-		isCaughtUp && (got.AcknowledgedThrough != firstOwed-1 || got.Lag != uint64(len(model.owed))):
-		s.t.Fatalf("%d messages are owed, starting at %d: %+v", len(model.owed), firstOwed, got)
+	case got.AcknowledgedThrough >= firstOwed:
+		s.t.Fatalf("subscription = %+v, want AcknowledgedThrough below the first owed message, %d", got, firstOwed)
+	case got.AcknowledgedThrough+1 < info.First:
+		s.t.Fatalf("subscription = %+v, want AcknowledgedThrough to cover all messages before %d", got, info.First)
+	case isCaughtUp && got.AcknowledgedThrough != firstOwed-1:
+		s.t.Fatalf("AcknowledgedThrough = %d, want %d: %+v", got.AcknowledgedThrough, firstOwed-1, got)
+	case isCaughtUp && got.Lag != uint64(len(model.owed)):
+		s.t.Fatalf("Lag = %d, want %d: %+v", got.Lag, len(model.owed), got)
 	case !isCaughtUp && got.Active && sub.startable() < MaxQueuedDeliveries:
-		s.t.Fatalf("the window has space: %+v", got)
+		s.t.Fatalf("%d deliveries can start while messages wait, want a full window of %d: %+v",
+			sub.startable(), MaxQueuedDeliveries, got)
 	}
 }
 
@@ -269,8 +282,11 @@ func (s *simulation) checkBacklog() {
 		anonymous += stream.anonymousBytes()
 	}
 	for _, state := range []*State{s.state(), s.restarting.state()} {
-		if state.backlogBytes != total || state.anonymousBytes != anonymous {
-			s.t.Fatalf("the totals are %d and %d, want %d and %d", state.backlogBytes, state.anonymousBytes, total, anonymous)
+		if state.backlogBytes != total {
+			s.t.Fatalf("backlogBytes = %d, want %d", state.backlogBytes, total)
+		}
+		if state.anonymousBytes != anonymous {
+			s.t.Fatalf("anonymousBytes = %d, want %d", state.anonymousBytes, anonymous)
 		}
 	}
 }
@@ -307,12 +323,22 @@ func (s *simulation) checkStore() {
 			stored[k.key] = true
 		}
 	}
-	if uploads, _ := s.machine.UploadSizes(); !maps.Equal(stored, needed) || unclaimedParts != uploads {
-		s.t.Fatalf("%d payloads are stored and %d are needed; %d other parts for %d uploads",
-			len(stored), len(needed), unclaimedParts, uploads)
+	if !maps.Equal(stored, needed) {
+		s.t.Fatalf("keys of the stored payloads = %x, want %x",
+			slices.Sorted(maps.Keys(stored)), slices.Sorted(maps.Keys(needed)))
 	}
-	if used := s.state().UsedBytes(); used != wantBytes || used > s.maxBytes || s.machine.TotalUsage() != (fsm.Usage{}) {
-		s.t.Fatalf("streams use %d bytes, want %d of %d; calls use %+v", used, wantBytes, s.maxBytes, s.machine.TotalUsage())
+	if uploads, _ := s.machine.UploadSizes(); unclaimedParts != uploads {
+		s.t.Fatalf("%d parts belong to no message, want %d, one for each upload", unclaimedParts, uploads)
+	}
+	used := s.state().UsedBytes()
+	if used != wantBytes {
+		s.t.Fatalf("streams use %d bytes, want %d", used, wantBytes)
+	}
+	if used > s.maxBytes {
+		s.t.Fatalf("streams use %d bytes, want at most their capacity of %d", used, s.maxBytes)
+	}
+	if got := s.machine.TotalUsage(); got != (fsm.Usage{}) {
+		s.t.Fatalf("usage of calls = %+v, want none", got)
 	}
 	for _, f := range s.machine.Counters() {
 		if !f.IsBalanced() {

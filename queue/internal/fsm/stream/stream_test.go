@@ -37,13 +37,17 @@ func TestVersion1EvictionOrderAndBackpressure(t *testing.T) {
 	publishAndExpect("small", 1, 2, 0, 1)
 	publishAndExpect("large", 9, 0, 9, 1)
 	if result := n.publish("large"); result.Detail != DetailSubscribersBehind {
-		t.Errorf("a publisher that outruns its subscriber got %+v", result)
+		t.Errorf("a publisher that outruns its subscriber got %+v, want the detail %q", result, DetailSubscribersBehind)
 	}
 	publishAndExpect("small", 1, 0, 8, 2)
 	n.nowMs += backpressureMs
 	publishAndExpect("large", 3, 0, 8, 2)
-	if sub, _ := n.state().Stream("large").Subscription("f"); sub.RetentionGapCount != 4 || sub.LastGapUnixMs != n.nowMs {
-		t.Errorf("four messages were lost: %+v", sub)
+	sub, _ := n.state().Stream("large").Subscription("f")
+	if sub.RetentionGapCount != 4 {
+		t.Errorf("RetentionGapCount = %d, want 4", sub.RetentionGapCount)
+	}
+	if sub.LastGapUnixMs != n.nowMs {
+		t.Errorf("LastGapUnixMs = %d, want %d", sub.LastGapUnixMs, n.nowMs)
 	}
 }
 
@@ -58,16 +62,23 @@ func TestPrivateStreamRefusesOthers(t *testing.T) {
 		request.Internal = caller.Internal
 		request.Namespace = caller.Namespace
 		if got := n.apply(n.appendCommand("s", request, 1))[0]; got.Code != want {
-			t.Errorf("the publisher %+v got %+v", caller, got)
+			t.Errorf("the publisher %+v got %+v, want code %v", caller, got, want)
 		}
 	}
 	for _, settings := range []*wire.StreamSubscribe{{Namespace: "team"}, {Private: true}} {
 		if got := n.apply(n.subscribeCommand("s", "g", settings))[0]; got.Code != fsm.Conflict {
-			t.Errorf("the subscriber %v got %+v", settings, got)
+			t.Errorf("the subscriber %v got %+v, want code Conflict", settings, got)
 		}
 	}
-	if info := n.state().Stream("s").Info(); !info.Private || info.Subscriptions != 1 || info.Count != 1 {
-		t.Errorf("the stream is %+v", info)
+	info := n.state().Stream("s").Info()
+	if !info.Private {
+		t.Error("the stream is public, want it to stay private")
+	}
+	if info.Subscriptions != 1 {
+		t.Errorf("the stream has %d subscriptions, want 1", info.Subscriptions)
+	}
+	if info.Count != 1 {
+		t.Errorf("the stream has %d messages, want 1", info.Count)
 	}
 }
 
@@ -79,12 +90,18 @@ func TestAttemptOutlivesItsMessageButIsNotRetried(t *testing.T) {
 	n.publish("s")
 	n = n.restart()
 	deletion := n.encode(&wire.StreamCommand{Stream: "s", Command: &wire.StreamCommand_Delete{Delete: true}}, nil)
-	if c, _ := n.machine.Call(finish.ID); c.State != fsm.Running || n.apply(deletion)[0].Code != fsm.Conflict {
-		t.Fatalf("the attempt must go on, and keep the stream from being deleted: %+v", c)
+	if c, _ := n.machine.Call(finish.ID); c.State != fsm.Running {
+		t.Fatalf("call whose message has left the stream = %+v, want it still running", c)
+	}
+	if got := n.apply(deletion)[0]; got.Code != fsm.Conflict {
+		t.Fatalf("result of deleting the stream during the attempt = %+v, want code Conflict", got)
 	}
 	n.apply(finish)
-	if c, exists := n.machine.Call(finish.ID); exists || n.state().UsedBytes() != 1000 {
-		t.Errorf("after the attempt, the call is %+v and streams use %d bytes", c, n.state().UsedBytes())
+	if c, exists := n.machine.Call(finish.ID); exists {
+		t.Errorf("call after the attempt = %+v, want it removed", c)
+	}
+	if got := n.state().UsedBytes(); got != 1000 {
+		t.Errorf("UsedBytes() after the attempt = %d, want 1000", got)
 	}
 }
 
@@ -120,9 +137,15 @@ func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 			}
 		}
 	}
-	if sub, _ := n.state().Stream("s").Subscription("f"); sub.RetryScheduled != streams.WindowSize ||
-		sub.Lag != 2*MaxUnfinishedDeliveries || n.state().Overflows()["f"] != (Overflow{Blocked: MaxUnfinishedDeliveries}) {
-		t.Errorf("the subscription is %+v", sub)
+	sub, _ := n.state().Stream("s").Subscription("f")
+	if sub.RetryScheduled != streams.WindowSize {
+		t.Errorf("RetryScheduled = %d, want %d", sub.RetryScheduled, streams.WindowSize)
+	}
+	if sub.Lag != 2*MaxUnfinishedDeliveries {
+		t.Errorf("Lag = %d, want %d", sub.Lag, 2*MaxUnfinishedDeliveries)
+	}
+	if got, want := n.state().Overflows()["f"], (Overflow{Blocked: MaxUnfinishedDeliveries}); got != want {
+		t.Errorf("overflow = %+v, want %+v", got, want)
 	}
 }
 
@@ -148,8 +171,11 @@ func TestBacklogTakesLittleMemory(t *testing.T) {
 	}
 	perMessage := (heapBytes() - before) / count
 	t.Logf("%d bytes per message", perMessage)
-	if info := n.state().Stream("s").Info(); perMessage > 64 || info.Count != count {
-		t.Errorf("%d messages take %d bytes each", info.Count, perMessage)
+	if perMessage > 64 {
+		t.Errorf("a message takes %d bytes, want at most 64", perMessage)
+	}
+	if got := n.state().Stream("s").Info().Count; got != count {
+		t.Errorf("the stream has %d messages, want %d", got, count)
 	}
 }
 
@@ -167,8 +193,8 @@ func FuzzApply(f *testing.F) {
 		n.subscribe("s", "f", 2)
 		n.publish("s")
 		n.apply(raftcmd.KindCommand{Kind: kindNumber, Body: body[:min(len(body), 1<<16)]})
-		if n.restart().machine.Hash() != n.machine.Hash() {
-			t.Error("the state changes when it is loaded")
+		if got, want := n.restart().machine.Hash(), n.machine.Hash(); got != want {
+			t.Errorf("hash after a restart = %x, want %x", got, want)
 		}
 	})
 }

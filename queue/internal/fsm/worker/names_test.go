@@ -45,11 +45,11 @@ func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	fx.storeDeadLetter(raftcmd.ID{1}, "f")
 	// retentionMs is how long the fixture keeps an unused name.
 	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
-		t.Errorf("expired with a dead letter: %v", names)
+		t.Errorf("ExpiredNames() with a dead letter = %v, want none", names)
 	}
 	fx.apply(raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: raftcmd.ID{1}}})
 	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); len(names) != 1 {
-		t.Errorf("expired after the purge: %v", names)
+		t.Errorf("ExpiredNames() after the purge = %v, want one name", names)
 	}
 }
 
@@ -62,9 +62,17 @@ func TestDeleteNamesCommandRemovesConnectedAndUnusedNames(t *testing.T) {
 	// A worker name is deleted when a workload (a function whose replicas the orchestrator runs) takes it.
 	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
 	fx.applyWorkerCommand(fx.DeleteNamesCommand(workloadNames))
-	if fx.DeleteNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 ||
-		!fx.HasFunction("other") {
-		t.Errorf("left: %v and %v", fx.functions, fx.workers)
+	if command := fx.DeleteNamesCommand(workloadNames); command != nil {
+		t.Errorf("DeleteNamesCommand() after the deletion = %v, want nil", command)
+	}
+	if len(fx.functions) != 1 {
+		t.Errorf("functions after the deletion = %v, want one", fx.functions)
+	}
+	if len(fx.workers) != 1 {
+		t.Errorf("workers after the deletion = %v, want one", fx.workers)
+	}
+	if !fx.HasFunction("other") {
+		t.Error("a name that no workload has taken was deleted")
 	}
 }
 
@@ -92,9 +100,13 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
 		evict, overQuota := NamesToEvict(fx.machine, c.maxNames)
-		if !slices.Equal(evict, c.wantEvicted) || overQuota["key:a"] != c.wantOverQuota || overQuota["key:b"] ||
-			overQuota["namespace:team"] {
-			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.wantEvicted, c.wantOverQuota)
+		if !slices.Equal(evict, c.wantEvicted) {
+			t.Errorf("limit %d: names to evict = %v, want %v", c.maxNames, evict, c.wantEvicted)
+		}
+		for owner, want := range map[string]bool{"key:a": c.wantOverQuota, "key:b": false, "namespace:team": false} {
+			if got := overQuota[owner]; got != want {
+				t.Errorf("limit %d: overQuota[%q] = %t, want %t", c.maxNames, owner, got, want)
+			}
 		}
 	}
 }
@@ -110,12 +122,15 @@ func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 	}
 	join := joinCommand("1", &wire.WorkerFunction{Name: "new"})
 	if result := fx.applyWorkerCommand(join); result.Code != fsm.Full {
-		t.Fatalf("join into a full queue: %+v", result)
+		t.Fatalf("result of a join at the size limit = %+v, want code Full", result)
 	}
 	evict, _ := NamesToEvict(fx.machine, 1000)
 	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: evict}) // deletes the functions
-	if result := fx.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
-		t.Errorf("after evicting %v: %+v", evict, result)
+	if result := fx.applyWorkerCommand(join); result.Code != fsm.OK {
+		t.Errorf("result of a join after the eviction = %+v, want code OK", result)
+	}
+	if want := []string{"0"}; !slices.Equal(evict, want) {
+		t.Errorf("evicted names = %v, want %v", evict, want)
 	}
 }
 
@@ -167,17 +182,20 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		for _, worker := range changes.GetWorkers() {
 			workers[worker.GetId()] = worker
 		}
-		if !maps.EqualFunc(functions, fx.functions, func(a *wire.WorkerFunction, b *function) bool {
-			return proto.Equal(a, b.record)
-		}) ||
-			!maps.EqualFunc(workers, fx.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {
-			t.Fatalf("round %d: the reader has %v and %v, the state %v and %v",
-				round, functions, workers, fx.functions, fx.workers)
+		isSameFunction := func(a *wire.WorkerFunction, b *function) bool { return proto.Equal(a, b.record) }
+		if !maps.EqualFunc(functions, fx.functions, isSameFunction) {
+			t.Fatalf("round %d: the reader's functions = %v, want %v", round, functions, fx.functions)
+		}
+		if !maps.EqualFunc(workers, fx.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {
+			t.Fatalf("round %d: the reader's workers = %v, want %v", round, workers, fx.workers)
 		}
 	}
 	// A complete list is needed only in the first round and after the journal has overflowed.
-	if completeCount != 2 || len(fx.journal.entries) > maxJournalEntries+2 {
-		t.Errorf("%d complete and %d partial lists, %d journal entries", completeCount, partialCount, len(fx.journal.entries))
+	if completeCount != 2 {
+		t.Errorf("%d of %d lists were complete, want 2", completeCount, completeCount+partialCount)
+	}
+	if n := len(fx.journal.entries); n > maxJournalEntries+2 {
+		t.Errorf("the journal has %d entries, want at most %d", n, maxJournalEntries+2)
 	}
 }
 
@@ -211,23 +229,23 @@ func TestNameStaysInItsNamespaceWhileAnythingIsStored(t *testing.T) {
 			}
 			fx.joinAndLeave(&wire.WorkerFunction{Name: "f", Namespace: "team-a"})
 			store(fx)
-			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE {
-				t.Errorf("while it is stored: %v", got)
+			if got := joinFromTeamB(); got != namespaceConflict {
+				t.Errorf("verdict for team-b while the %s is stored = %v, want %v", name, got, namespaceConflict)
 			}
 			fx.applyAll(RemoveNamesCommands(fx.machine, []string{"f"}))
-			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE {
-				t.Errorf("after its removal: %v", got)
+			if got := joinFromTeamB(); got != namespaceConflict {
+				t.Errorf("verdict for team-b after the name's removal = %v, want %v", got, namespaceConflict)
 			}
 			if list := fx.List(fx.nowMs, 0); len(list.GetFunctions())+len(list.GetWorkers()) > 0 {
-				t.Errorf("listed after its removal: %v", list)
+				t.Errorf("List() after the name's removal = %v, want it empty", list)
 			}
 			if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
-				t.Errorf("expired: %v", names)
+				t.Errorf("ExpiredNames() while the %s is stored = %v, want none", name, names)
 			}
 			fx.nowMs += 2 * hourMs
 			fx.apply(dropCalls)
-			if got := joinFromTeamB(); got != wire.WorkerVerdict_WORKER_VERDICT_REGISTERED {
-				t.Errorf("after it was dropped: %v", got)
+			if got := joinFromTeamB(); got != registered {
+				t.Errorf("verdict for team-b after the %s was dropped = %v, want %v", name, got, registered)
 			}
 		})
 	}
@@ -247,8 +265,11 @@ func TestReservationSparesWorkerThatHasReturned(t *testing.T) {
 	commands := RemoveNamesCommands(fx.machine, []string{"f"})
 	fx.applyWorkerCommand(joinCommand("back", record))
 	fx.applyAll(commands)
-	if !proto.Equal(fx.functions["f"].record, record) || len(fx.workers) != 1 {
-		t.Errorf("left: %v and %v", fx.functions["f"], fx.workers)
+	if got := fx.functions["f"].record; !proto.Equal(got, record) {
+		t.Errorf("record of the function = %v, want %v", got, record)
+	}
+	if len(fx.workers) != 1 {
+		t.Errorf("workers = %v, want the one that has returned", fx.workers)
 	}
 }
 
@@ -261,8 +282,12 @@ func TestReservedNamesAreLimitedOnlyBySize(t *testing.T) {
 		fx.applyAll(RemoveNamesCommands(fx.machine, []string{name}))
 	}
 	for maxNames, want := range map[int]bool{0: false, 1: true, 3: false} {
-		if evicted, overQuota := NamesToEvict(fx.machine, maxNames); evicted != nil || overQuota["internal"] != want {
-			t.Errorf("limit %d: evicted %v, over quota %v", maxNames, evicted, overQuota)
+		evicted, overQuota := NamesToEvict(fx.machine, maxNames)
+		if evicted != nil {
+			t.Errorf("limit %d: names to evict = %v, want none", maxNames, evicted)
+		}
+		if got := overQuota["internal"]; got != want {
+			t.Errorf("limit %d: over quota = %t, want %t", maxNames, got, want)
 		}
 	}
 }
@@ -287,7 +312,10 @@ func TestNameWithStreamBacklogDoesNotExpire(t *testing.T) {
 		commands = append(commands, command)
 	}
 	results, _, _ := m.Apply(1, raftcmd.Batch{NowUnixMs: 5000, Commands: commands})
-	if names := ExpiredNames(m, 6000); names != nil || m.StoresAnythingOf("f") {
-		t.Errorf("expired: %v, after %+v", names, results)
+	if names := ExpiredNames(m, 6000); names != nil {
+		t.Errorf("ExpiredNames() = %v, want none; the commands returned %+v", names, results)
+	}
+	if m.StoresAnythingOf("f") {
+		t.Errorf("StoresAnythingOf(f) = true, want only the stream to keep the name; the commands returned %+v", results)
 	}
 }

@@ -57,9 +57,17 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 	areFunctionsEqual := maps.EqualFunc(loaded.functions, fx.functions, func(a, b *function) bool {
 		return a.workerCount == b.workerCount && proto.Equal(a.record, b.record)
 	})
-	if !areFunctionsEqual || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes ||
-		len(loaded.workers) != len(fx.workers) {
-		fx.t.Fatalf("loaded %+v, applied %+v", loaded, fx.State)
+	if !areFunctionsEqual {
+		fx.t.Fatalf("loaded functions = %+v, want %+v", loaded.functions, fx.functions)
+	}
+	if loaded.hashSum != fx.hashSum {
+		fx.t.Fatalf("loaded hashSum = %x, want %x", loaded.hashSum, fx.hashSum)
+	}
+	if loaded.functionBytes != fx.functionBytes {
+		fx.t.Fatalf("loaded functionBytes = %d, want %d", loaded.functionBytes, fx.functionBytes)
+	}
+	if len(loaded.workers) != len(fx.workers) {
+		fx.t.Fatalf("%d workers were loaded, want %d", len(loaded.workers), len(fx.workers))
 	}
 	return results[0]
 }
@@ -81,7 +89,8 @@ func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wir
 	}})
 	// The result of a join carries the verdict in its Count field.
 	if got := wire.WorkerVerdict(result.Count); got != want {
-		fx.t.Errorf("%s of %q with %q: %v, want %v", id, namespace, configuration, got, want)
+		fx.t.Errorf("verdict for worker %s of namespace %q with configuration %q = %v, want %v",
+			id, namespace, configuration, got, want)
 	}
 }
 
@@ -108,11 +117,13 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
 	fx.nowMs += retentionMs
+	if names := ExpiredNames(fx.machine, fx.nowMs); names != nil {
+		t.Errorf("ExpiredNames() while a call waits = %v, want none", names)
+	}
 	// The second argument of List is the revision that the caller already has, or 0 for none. If that
 	// revision is current, List returns no functions or workers.
-	if expiredNames, list := ExpiredNames(fx.machine, fx.nowMs), fx.List(fx.nowMs, 0); expiredNames != nil ||
-		len(list.GetFunctions()) > 0 {
-		t.Errorf("a function whose call waits: %v is stale, %v is listed", expiredNames, list)
+	if got := fx.List(fx.nowMs, 0).GetFunctions(); len(got) > 0 {
+		t.Errorf("functions listed after the retention period = %v, want none", got)
 	}
 	fx.wantJoinVerdict("3", "b", "x", namespaceConflict)
 	fx.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
@@ -124,16 +135,26 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx.wantJoinVerdict("1", "", "", registered)
 	withWorker := fx.List(fx.nowMs, 0)
 	// Orphans are workers whose edge's session has ended.
-	if RemoveOrphansCommand(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
-		fx.List(fx.nowMs, withWorker.GetRevision()).GetWorkers() != nil {
-		t.Fatalf("with a live edge: %v", withWorker)
+	if command := RemoveOrphansCommand(fx.machine); command != nil {
+		t.Fatalf("RemoveOrphansCommand() with a live edge = %v, want nil", command)
+	}
+	if got := withWorker.GetWorkers(); len(got) != 1 {
+		t.Fatalf("workers with a live edge = %v, want one", got)
+	}
+	if got := fx.List(fx.nowMs, withWorker.GetRevision()).GetWorkers(); got != nil {
+		t.Fatalf("workers listed for a caller with the current revision = %v, want none", got)
 	}
 	fx.apply(raftcmd.EndSession{Session: fx.session, Expired: true})
 	fx.applyWorkerCommand(RemoveOrphansCommand(fx.machine))
 	withoutWorker := fx.List(fx.nowMs+retentionMs-1, withWorker.GetRevision())
-	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 ||
-		ExpiredNames(fx.machine, fx.nowMs+retentionMs-1) != nil {
-		t.Fatalf("after the edge: %v", withoutWorker)
+	if got := withoutWorker.GetWorkers(); len(got) != 0 {
+		t.Fatalf("workers after the session ended = %v, want none", got)
+	}
+	if got := withoutWorker.GetFunctions(); len(got) != 1 {
+		t.Fatalf("functions after the session ended = %v, want one", got)
+	}
+	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs-1); names != nil {
+		t.Fatalf("ExpiredNames() within the retention period = %v, want none", names)
 	}
 	fx.nowMs += retentionMs
 	if fx.List(fx.nowMs, 0).GetRevision() == withoutWorker.GetRevision() {
@@ -142,7 +163,7 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	// Forget lists the functions to delete.
 	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.nowMs)})
 	if len(fx.records) > 0 {
-		t.Errorf("records stay: %q", fx.records)
+		t.Errorf("records after the function was deleted = %q, want none", fx.records)
 	}
 }
 
@@ -152,7 +173,7 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 		t.Helper()
 		report := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
 		if got := fx.applyWorkerCommand(&wire.WorkerCommand{Succeeded: report}); got.Code != want {
-			t.Errorf("for %s: %+v, want %v", function, got, want)
+			t.Errorf("result of a success report for %s = %+v, want code %v", function, got, want)
 		}
 	}
 	fx.apply(raftcmd.Accept{ID: id, Function: "f"})
@@ -166,8 +187,14 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	reportSuccess("f", fsm.NotFound)
 	c, _ := fx.machine.Call(id)
 	counts := fx.machine.CountersOf("f")
+	if c.State != fsm.Succeeded {
+		t.Errorf("state of the call = %v, want %v", c.State, fsm.Succeeded)
+	}
+	if c.LastStatus != statusCreated {
+		t.Errorf("LastStatus = %d, want %d", c.LastStatus, statusCreated)
+	}
 	// IsBalanced checks that every accepted call is counted in exactly one state.
-	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.IsBalanced() {
-		t.Errorf("%+v with %+v", c, counts)
+	if !counts.IsBalanced() {
+		t.Errorf("counters = %+v, want them balanced", counts)
 	}
 }
