@@ -32,7 +32,7 @@ func shareOfFastReplica(t *testing.T, f *replica.Function) float64 {
 	for i := range calls {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
-			t.Fatalf("call %d found no replica", i)
+			t.Fatalf("TryLeaseReplica() for call %d = false, want true", i)
 		}
 		defer lease.End()
 		if lease.Name == "fn-fib-1" {
@@ -80,10 +80,12 @@ func TestReplicaThatReturnsErrorsGetsOnlyItsTurn(t *testing.T) {
 func TestOnlyThreeServerErrorsInARowCount(t *testing.T) {
 	t.Parallel()
 	for name, statuses := range map[string][]int{
-		"two":               {500, 500},
-		"interrupted":       {500, 500, 200, 500, 500},
-		"recovered":         {500, 500, 500, 500, 404},
-		"errors of callers": {429, 429, 429},
+		"two":                 {500, 500},
+		"interrupted":         {500, 500, 200, 500, 500},
+		"recovered":           {500, 500, 500, 500, 404},
+		"three, not in a row": {500, 500, 200, 500},
+		"recovered at once":   {500, 500, 500, 200},
+		"errors of callers":   {429, 429, 429},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
