@@ -279,15 +279,20 @@ func TestDecideOneFunction(t *testing.T) {
 			t.Parallel()
 			f := newFunction("hello", test.edit)
 			d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f)
-			if d.Replicas != test.wantReplicas || d.Kind != test.wantKind || !strings.Contains(d.Reason, test.wantReason) {
-				t.Errorf("got %d replicas, kind %d, because %q; want %d, kind %d, because … %s …",
-					d.Replicas, d.Kind, d.Reason, test.wantReplicas, test.wantKind, test.wantReason)
+			if d.Replicas != test.wantReplicas {
+				t.Errorf("Replicas = %d (%s), want %d", d.Replicas, d.Reason, test.wantReplicas)
+			}
+			if d.Kind != test.wantKind {
+				t.Errorf("Kind = %d (%s), want %d", d.Kind, d.Reason, test.wantKind)
+			}
+			if !strings.Contains(d.Reason, test.wantReason) {
+				t.Errorf("Reason = %q, want it to contain %q", d.Reason, test.wantReason)
 			}
 			if !d.ReevaluateAt.Equal(test.wantReevaluateAt) {
 				t.Errorf("next evaluation at %v, want %v", d.ReevaluateAt, test.wantReevaluateAt)
 			}
 			if d.WhatWouldChangeIt == "" {
-				t.Error("it does not say what would change it")
+				t.Error("WhatWouldChangeIt is empty, want an explanation")
 			}
 		})
 	}

@@ -232,13 +232,16 @@ func TestDecideWithDependencies(t *testing.T) {
 					if want := test.wantBlockingDeps[f.Name]; !slices.Equal(d.DepsBlockingStart, want) {
 						t.Errorf("%s awaits %v, want %v", f.Name, d.DepsBlockingStart, want)
 					}
-					if want := test.wantWarning[f.Name]; (want == "") != (len(d.Warnings) == 0) ||
-						!strings.Contains(strings.Join(d.Warnings, "\n"), want) {
-						t.Errorf("%s warns %q, want … %s …", f.Name, d.Warnings, want)
+					wantWarning := test.wantWarning[f.Name]
+					if wantWarning == "" && len(d.Warnings) != 0 {
+						t.Errorf("Warnings of %s = %q, want none", f.Name, d.Warnings)
+					}
+					if !strings.Contains(strings.Join(d.Warnings, "\n"), wantWarning) {
+						t.Errorf("Warnings of %s = %q, want one that contains %q", f.Name, d.Warnings, wantWarning)
 					}
 					if want, listed := test.wantNextToStart[f.Name]; listed {
 						if got := evaluator.NextToStart(f.Name); !slices.Equal(got, want) {
-							t.Errorf("to start %s, raise %v, want %v", f.Name, got, want)
+							t.Errorf("NextToStart(%s) = %v, want %v", f.Name, got, want)
 						}
 					}
 				}
@@ -263,14 +266,14 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	migration := newFunction("migration", func(f *decide.Function) { f.ExitedSuccessfully = true })
 	evaluator := decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	if toStart := evaluator.NextToStart("app"); !slices.Equal(toStart, []string{"db"}) {
-		t.Errorf("first %q, want db", toStart)
+		t.Errorf("NextToStart(app) = %q, want only db", toStart)
 	}
 	db.StoppedByUser = true
 	app.OpenCalls.WaitingForReplica = 0
 	app.Spec.ReplicasMin = 1
 	evaluator = decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	if toStart := evaluator.NextToStart("app"); len(toStart) != 0 {
-		t.Errorf("%q is started although it was stopped manually", toStart)
+		t.Errorf("NextToStart(app) after db was stopped manually = %q, want none", toStart)
 	}
 	d := evaluator.Decide(db)
 	if d.Replicas != 0 {
@@ -283,8 +286,11 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	if !slices.Equal(d.DepsBlockingStart, []string{"db"}) {
 		t.Errorf("Decide(app).DepsBlockingStart = %q, want only db", d.DepsBlockingStart)
 	}
-	if want := "stopped manually"; len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0], want) {
-		t.Errorf("Decide(app).Warnings = %q, want one that contains %q", d.Warnings, want)
+	if len(d.Warnings) != 1 {
+		t.Fatalf("Decide(app).Warnings = %q, want exactly one", d.Warnings)
+	}
+	if want := "stopped manually"; !strings.Contains(d.Warnings[0], want) {
+		t.Errorf("warning of app = %q, want it to contain %q", d.Warnings[0], want)
 	}
 	if toStart := evaluator.NextToStart("db"); !slices.Equal(toStart, []string{"db"}) {
 		t.Errorf("NextToStart(db) = %q, want only db", toStart)
@@ -293,8 +299,12 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	db.RequestedReplicas = 1
 	db.ReadyReplicas = 1
 	evaluator = decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
-	if d := evaluator.Decide(app); d.Replicas != 1 || len(d.DepsBlockingStart) != 0 {
-		t.Errorf("with db ready and the migration finished: %+v", d)
+	d = evaluator.Decide(app)
+	if d.Replicas != 1 {
+		t.Errorf("Replicas with db ready and the migration finished = %d (%s), want 1", d.Replicas, d.Reason)
+	}
+	if len(d.DepsBlockingStart) != 0 {
+		t.Errorf("DepsBlockingStart with db ready and the migration finished = %q, want none", d.DepsBlockingStart)
 	}
 }
 

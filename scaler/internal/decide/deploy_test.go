@@ -34,7 +34,7 @@ func TestWakeOnDeployStartsOneReplica(t *testing.T) {
 			c.edit(f)
 		})
 		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != c.wantReplicas {
-			t.Errorf("%s: want %d replicas, got %+v", name, c.wantReplicas, d)
+			t.Errorf("%s: Replicas = %d (%s), want %d", name, d.Replicas, d.Reason, c.wantReplicas)
 		}
 	}
 }

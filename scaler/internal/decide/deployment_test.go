@@ -59,9 +59,11 @@ func TestDeploymentKeepsDependencyAwake(t *testing.T) {
 			c.edit(f)
 		})
 		got := decide.NewEvaluator(noon, []*decide.Function{db}).Decide(db)
-		if got.Replicas != c.wantReplicas || got.EndsSleep != c.wantSleepEnds {
-			t.Errorf("%s: Decide() has Replicas %d and EndsSleep %v (%s), want %d and %v",
-				name, got.Replicas, got.EndsSleep, got.Reason, c.wantReplicas, c.wantSleepEnds)
+		if got.Replicas != c.wantReplicas {
+			t.Errorf("%s: Replicas = %d (%s), want %d", name, got.Replicas, got.Reason, c.wantReplicas)
+		}
+		if got.EndsSleep != c.wantSleepEnds {
+			t.Errorf("%s: EndsSleep = %t (%s), want %t", name, got.EndsSleep, got.Reason, c.wantSleepEnds)
 		}
 	}
 }

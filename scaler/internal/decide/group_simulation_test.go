@@ -136,7 +136,7 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	case d.Replicas > m.RequestedReplicas:
 		for _, other := range s.members {
 			if other.hasProcess {
-				return fmt.Errorf("%s starts while %s runs", m.Name, other.Name)
+				return fmt.Errorf("%s starts while %s runs, want one member at a time", m.Name, other.Name)
 			}
 		}
 		m.RequestedReplicas = d.Replicas
@@ -238,6 +238,6 @@ func TestGroupsExcludeAndNeverStarve(t *testing.T) {
 		switches += s.switches
 	}
 	if switches < 3*schedules {
-		t.Errorf("only %d starts in %d schedules, so the simulation shows little", switches, schedules)
+		t.Errorf("%d starts in %d schedules, want at least %d for a meaningful simulation", switches, schedules, 3*schedules)
 	}
 }

@@ -42,9 +42,11 @@ func TestIdleCheckKeepsExactlyTheReplicasThatMayBeWorking(t *testing.T) {
 		}
 		evaluator := decide.NewEvaluator(now, []*decide.Function{f})
 		got := evaluator.Decide(f)
-		if want := max(working, spec.ReplicasMin); got.Replicas != want ||
-			got.HeldByIdleCheck != (working > spec.ReplicasMin) {
-			t.Fatalf("decided %+v for %+v with minimum %d, want %d replicas", got, f, spec.ReplicasMin, want)
+		if want := max(working, spec.ReplicasMin); got.Replicas != want {
+			t.Fatalf("Replicas for %+v with minimum %d = %d (%s), want %d", f, spec.ReplicasMin, got.Replicas, got.Reason, want)
+		}
+		if want := working > spec.ReplicasMin; got.HeldByIdleCheck != want {
+			t.Fatalf("HeldByIdleCheck for %+v with minimum %d = %t, want %t", f, spec.ReplicasMin, got.HeldByIdleCheck, want)
 		}
 	}
 }

@@ -39,15 +39,18 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 			f.OpenCalls.WaitingForReplica = 1
 		})
 		evaluator := decide.NewEvaluator(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
-		if d := evaluator.Decide(paused); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
-			t.Errorf("%s: Decide(api) = %+v, want 0 replicas, blocked by the paused api", name, d)
-		}
-		if d := evaluator.Decide(dependent); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
-			t.Errorf("%s: Decide(web) = %+v, want 0 replicas, blocked by the paused api", name, d)
+		for _, f := range []*decide.Function{paused, dependent} {
+			d := evaluator.Decide(f)
+			if d.Replicas != 0 {
+				t.Errorf("%s: Replicas of %s = %d (%s), want 0", name, f.Name, d.Replicas, d.Reason)
+			}
+			if d.BlockingPausedFunction != "api" {
+				t.Errorf("%s: BlockingPausedFunction of %s = %q, want api", name, f.Name, d.BlockingPausedFunction)
+			}
 		}
 		for _, toStart := range append(evaluator.NextToStart("web"), evaluator.NextToStart("api")...) {
 			if toStart != "db" {
-				t.Errorf("%s: a standby scaler would start %s", name, toStart)
+				t.Errorf("%s: a standby scaler would start %s, want nothing but db", name, toStart)
 			}
 		}
 	}
@@ -112,7 +115,7 @@ func TestKeepAwakeWaitsForDependenciesOnlyInFirstStage(t *testing.T) {
 		})
 		if d := decide.NewEvaluator(noon,
 			[]*decide.Function{web, newFunction("db", c.editDB)}).Decide(web); d.Replicas != c.wantReplicas {
-			t.Errorf("%s: want %d replicas, got %+v", name, c.wantReplicas, d)
+			t.Errorf("%s: Replicas of web = %d (%s), want %d", name, d.Replicas, d.Reason, c.wantReplicas)
 		}
 	}
 }

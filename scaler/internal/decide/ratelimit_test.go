@@ -41,8 +41,11 @@ func TestRateLimitCapsQueueSeconds(t *testing.T) {
 			d = decide.NewEvaluator(noon.Add(elapsed), []*decide.Function{f}).Decide(f)
 		}
 		formula := d.Scaling.Signals[0].Formula()
-		if d.Replicas != want.replicas || !strings.Contains(formula, want.formula) {
-			t.Errorf("limit %q: %d replicas from %q, want %+v", limit, d.Replicas, formula, want)
+		if d.Replicas != want.replicas {
+			t.Errorf("limit %q: Replicas = %d (%s), want %d", limit, d.Replicas, formula, want.replicas)
+		}
+		if !strings.Contains(formula, want.formula) {
+			t.Errorf("limit %q: Formula() = %q, want it to contain %q", limit, formula, want.formula)
 		}
 	}
 }
@@ -72,8 +75,11 @@ func TestReasonNamesRateLimit(t *testing.T) {
 			NextAttemptAt: noon.Add(tt.nextAttemptIn),
 		}
 		d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f)
-		if d.Replicas != tt.replicas || d.Reason != tt.want {
-			t.Errorf("%s: %d replicas because %q, want %d because %q", name, d.Replicas, d.Reason, tt.replicas, tt.want)
+		if d.Replicas != tt.replicas {
+			t.Errorf("%s: Replicas = %d, want %d", name, d.Replicas, tt.replicas)
+		}
+		if d.Reason != tt.want {
+			t.Errorf("%s: Reason = %q, want %q", name, d.Reason, tt.want)
 		}
 	}
 }

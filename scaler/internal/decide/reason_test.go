@@ -49,8 +49,11 @@ func TestReasonAndNextStep(t *testing.T) {
 	} {
 		f := newFunction("hello", test.edit)
 		d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f)
-		if d.Reason != test.wantReason || d.WhatWouldChangeIt != test.wantNext {
-			t.Errorf("%s: got %q and %q, want %q and %q", name, d.Reason, d.WhatWouldChangeIt, test.wantReason, test.wantNext)
+		if d.Reason != test.wantReason {
+			t.Errorf("%s: Reason = %q, want %q", name, d.Reason, test.wantReason)
+		}
+		if d.WhatWouldChangeIt != test.wantNext {
+			t.Errorf("%s: WhatWouldChangeIt = %q, want %q", name, d.WhatWouldChangeIt, test.wantNext)
 		}
 	}
 }

@@ -52,8 +52,14 @@ func TestOrderOfRules(t *testing.T) {
 			edit(f)
 		}
 		d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f)
-		if d.Replicas != c.replicas || d.Kind != c.kind || d.Code != c.code {
-			t.Errorf("%s: decided %+v", name, d)
+		if d.Replicas != c.replicas {
+			t.Errorf("%s: Replicas = %d (%s), want %d", name, d.Replicas, d.Reason, c.replicas)
+		}
+		if d.Kind != c.kind {
+			t.Errorf("%s: Kind = %v, want %v", name, d.Kind, c.kind)
+		}
+		if d.Code != c.code {
+			t.Errorf("%s: Code = %v, want %v", name, d.Code, c.code)
 		}
 	}
 }

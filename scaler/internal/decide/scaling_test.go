@@ -157,7 +157,7 @@ func TestOnlyCallsThatAnotherReplicaWouldTakeCount(t *testing.T) {
 			d = decide.NewEvaluator(now, []*decide.Function{f, db}).Decide(f)
 		}
 		if signal := d.Scaling.Signals[0]; signal.Replicas != tt.want {
-			t.Errorf("%s: %s, want %d", name, signal.Formula(), tt.want)
+			t.Errorf("%s: Replicas of the signal = %d (%s), want %d", name, signal.Replicas, signal.Formula(), tt.want)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func TestExitedServerStartsOnlyForItsOwnCalls(t *testing.T) {
 			f.OpenCalls.WaitingForReplica = 1
 		})
 		if d := decide.NewEvaluator(noon, []*decide.Function{app, api}).Decide(api); d.Replicas != queued {
-			t.Errorf("with %d calls of its own: %+v", queued, d)
+			t.Errorf("Replicas with %d calls of its own = %d (%s), want %d", queued, d.Replicas, d.Reason, queued)
 		}
 	}
 }
@@ -95,8 +95,11 @@ func TestUnreadyDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
 			f.OpenCalls.WaitingForReplica = 1
 		})
 		d := decide.NewEvaluator(noon, []*decide.Function{app, db}).Decide(app)
-		if d.Replicas != want || len(d.Warnings) != want {
-			t.Errorf("ready for %q: %+v", readyFor, d)
+		if d.Replicas != want {
+			t.Errorf("db is ready for %q: Replicas of app = %d (%s), want %d", readyFor, d.Replicas, d.Reason, want)
+		}
+		if len(d.Warnings) != want {
+			t.Errorf("db is ready for %q: Warnings of app = %q, want %d of them", readyFor, d.Warnings, want)
 		}
 	}
 }
@@ -117,7 +120,8 @@ func TestFailedDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
 			})
 			d := decide.NewEvaluator(noon, []*decide.Function{app, db}).Decide(app)
 			if isHeld := d.Replicas == 0 || len(d.DepsBlockingCalls) > 0; isHeld != wantHeld {
-				t.Errorf("failed for %q, with %d replicas: %+v", failedFor, requested, d)
+				t.Errorf("db has failed for %q: app with %d replicas is held = %t, want %t: %+v",
+					failedFor, requested, isHeld, wantHeld, d)
 			}
 		}
 	}

@@ -108,10 +108,11 @@ func TestReconnectingMemberDoesNotWakeItsGroup(t *testing.T) {
 	var wakes decide.SharedWakes
 	for _, wakeAt := range []time.Time{{}, ago(time.Second), noon.Add(time.Second)} { // the edge repeats a wake
 		if got := wakes.Observe(wakeAt, noon); !got.IsZero() {
-			t.Errorf("the wake at %v is shared", got)
+			t.Errorf("Observe(%v) = %v, want no shared wake", wakeAt, got)
 		}
 	}
-	if later := noon.Add(time.Minute); !wakes.Observe(later, noon).Equal(later) {
-		t.Error("the wake of a sleeping group is not shared")
+	later := noon.Add(time.Minute)
+	if got := wakes.Observe(later, noon); !got.Equal(later) {
+		t.Errorf("shared wake of a sleeping group = %v, want %v", got, later)
 	}
 }

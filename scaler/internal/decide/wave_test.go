@@ -43,7 +43,8 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 		if period/2+step > idleTimeout {
 			maxChanges = 2 * int((testDuration+period-1)/period)
 		}
-		if changes > maxChanges || changes > 2*int(testDuration/idleTimeout) {
+		maxChanges = min(maxChanges, 2*int(testDuration/idleTimeout))
+		if changes > maxChanges {
 			t.Errorf("period %v: %d changes in ten minutes, want %d at most", period, changes, maxChanges)
 		}
 	}

@@ -147,7 +147,7 @@ func TestHighestTriggerWins(t *testing.T) {
 			Triggers:        tt.readings,
 		})
 		if d.Replicas != tt.want {
-			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
+			t.Errorf("%s: Replicas = %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 		var history scale.History
 		d := history.Decide(scale.Input{Now: noon, Rules: &function.Scale{}, CurrentReplicas: 5, Triggers: tt.readings})
 		if d.Replicas != tt.want {
-			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
+			t.Errorf("%s: Replicas = %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
 	f := simulatedFunction{
@@ -189,13 +189,13 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 		f.runSecond(1, 0)
 	}
 	if f.replicas != 5 {
-		t.Errorf("it has %d replicas, although one edge is silent", f.replicas)
+		t.Errorf("replicas while one edge is silent = %d, want them to stay at 5", f.replicas)
 	}
 	for range 3 {
 		f.runSecond(10, 80)
 	}
 	if f.replicas <= 5 {
-		t.Errorf("it has %d replicas: what is known may raise them", f.replicas)
+		t.Errorf("replicas after the known load rose = %d, want more than 5", f.replicas)
 	}
 }
 
@@ -215,7 +215,8 @@ func TestGapInCountsIsNotLowLoad(t *testing.T) {
 	for second := range 20 {
 		f.runSecond(64, 64)
 		if f.replicas < 8 {
-			t.Fatalf("%d s after all is known it has %d replicas for 64 calls: %+v", second, f.replicas, f.lastDecision)
+			t.Fatalf("replicas for 64 calls, %d s after all is known = %d, want at least 8: %+v",
+				second, f.replicas, f.lastDecision)
 		}
 	}
 }
@@ -231,12 +232,12 @@ func TestNoScaleDownBeforeFullAveragingWindow(t *testing.T) {
 	for second := range 5 {
 		f.runSecond(8, 8)
 		if f.replicas != 8 {
-			t.Fatalf("after %d s it has %d replicas", second, f.replicas)
+			t.Fatalf("replicas after %d s = %d, want them to stay at 8", second, f.replicas)
 		}
 	}
 	f.runSecond(8, 8)
 	if f.replicas == 8 {
-		t.Errorf("after 5 s it still has 8 replicas for 8 calls: %+v", f.lastDecision)
+		t.Errorf("replicas for 8 calls after 5 s = 8, want fewer: %+v", f.lastDecision)
 	}
 }
 
@@ -287,6 +288,18 @@ func (f *simulatedFunction) decide() {
 	f.replicas = f.lastDecision.Replicas
 }
 
+// expectScaledTo checks the replica count, and a part of the formula that explains it.
+func (f *simulatedFunction) expectScaledTo(t *testing.T, wantReplicas int, wantInFormula string) {
+	t.Helper()
+	formula := f.lastDecision.Signals[0].Formula()
+	if f.replicas != wantReplicas {
+		t.Errorf("replicas = %d (%s), want %d", f.replicas, formula, wantReplicas)
+	}
+	if !strings.Contains(formula, wantInFormula) {
+		t.Errorf("Formula() = %q, want it to contain %q", formula, wantInFormula)
+	}
+}
+
 func TestConcurrencyTargetAndFormula(t *testing.T) {
 	t.Parallel()
 	f := simulatedFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
@@ -294,26 +307,24 @@ func TestConcurrencyTargetAndFormula(t *testing.T) {
 		f.runSecond(8, 8)
 	}
 	if f.replicas != 1 {
-		t.Errorf("8 calls, 8 for each replica: %d replicas", f.replicas)
+		t.Errorf("replicas for 8 calls at 8 each = %d, want 1", f.replicas)
 	}
 	f.runSecond(8, 36)
 	for range 5 {
 		f.runSecond(36, 36)
 	}
-	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 5 || !strings.Contains(formula, "÷ 8 = 4.") {
-		t.Errorf("36 calls, 8 for each replica: %d replicas, %s", f.replicas, formula)
-	}
+	f.expectScaledTo(t, 5, "÷ 8 = 4.")
 	for range 59 {
 		f.runSecond(8, 8)
 	}
 	if f.replicas != 5 {
-		t.Errorf("it has %d replicas: a minute is not over", f.replicas)
+		t.Errorf("replicas 59 s after the load fell = %d, want 5 until a minute is over", f.replicas)
 	}
 	for range 10 {
 		f.runSecond(8, 8)
 	}
 	if f.replicas != 2 {
-		t.Errorf("it has %d replicas: 8 calls plus headroom need two", f.replicas)
+		t.Errorf("replicas 69 s after the load fell = %d, want 2 for 8 calls plus headroom", f.replicas)
 	}
 	if changes := f.history.Changes(); changes[len(changes)-1].To != 2 {
 		t.Errorf("Changes() = %+v, want the last to go to 2 replicas", changes)
@@ -328,9 +339,12 @@ func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 		trace := traces[traceIndex]
 		trace.durationSeconds = 400
 		ours, knative := simulate(trace, 1, 1, ourAlgorithm(trace)), simulate(trace, 1, 2, knativeAlgorithm(trace))
-		if neededReplicas := 500 * 0.2 / targetConcurrency; ours.podSeconds > knative.podSeconds ||
-			float64(ours.maxReplicas) > 2.5*neededReplicas || ours.maxReplicas < int(neededReplicas) {
-			t.Errorf("%s: ours %+v, Knative's %+v", trace.name, ours, knative)
+		if ours.podSeconds > knative.podSeconds {
+			t.Errorf("%s: pod seconds = %.1f, want at most Knative's %.1f", trace.name, ours.podSeconds, knative.podSeconds)
+		}
+		neededReplicas := 500 * 0.2 / targetConcurrency
+		if low, high := int(neededReplicas), int(2.5*neededReplicas); ours.maxReplicas < low || ours.maxReplicas > high {
+			t.Errorf("%s: peak replicas = %d, want %d to %d", trace.name, ours.maxReplicas, low, high)
 		}
 	}
 }
@@ -354,10 +368,7 @@ func TestQueueSeconds(t *testing.T) {
 	}
 	f.counts.Queued = 100_000
 	f.decide()
-	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 10 ||
-		!strings.Contains(formula, "NumberParallelRequest allows 100 at a time") {
-		t.Errorf("%d replicas, want 10: %s", f.replicas, formula)
-	}
+	f.expectScaledTo(t, 10, "NumberParallelRequest allows 100 at a time")
 }
 
 // 64 callers arrive at once, and each repeats a call that takes half a second.
@@ -376,7 +387,7 @@ func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 		f.elapsed += 100 * time.Millisecond
 	}
 	if peak > 12 {
-		t.Errorf("64 calls, 8 for each replica: %d replicas for a while", peak)
+		t.Errorf("peak replicas for 64 calls at 8 each = %d, want at most 12", peak)
 	}
 }
 
@@ -395,9 +406,7 @@ func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 		f.decide()
 	}
 	// 50 ÷ 60 s × 30 s are 25 calls at one time, and a replica runs ten.
-	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 3 || !strings.Contains(formula, "× 30 s") {
-		t.Errorf("%d replicas, want 3: %s", f.replicas, formula)
-	}
+	f.expectScaledTo(t, 3, "× 30 s")
 }
 
 func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
@@ -417,9 +426,7 @@ func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	for range 100 {
 		step()
 	}
-	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 5 || !strings.Contains(formula, "waited for 11s") {
-		t.Errorf("%d replicas, want 5: %s", f.replicas, formula)
-	}
+	f.expectScaledTo(t, 5, "waited for 11s")
 	f.counts.OldestQueuedAge = time.Second
 	for range 61 {
 		step()

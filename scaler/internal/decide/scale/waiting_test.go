@@ -80,8 +80,12 @@ func TestWaitingCallsCountBehindALimitOfEachReplica(t *testing.T) {
 					in.Counts.SyncCalls.Started += 4
 				}
 			}
-			if formula := d.Signals[0].Formula(); d.Replicas != c.wantReplicas || !strings.Contains(formula, c.wantFormula) {
-				t.Errorf("Decide() = %d replicas for %q, want %d for %q", d.Replicas, formula, c.wantReplicas, c.wantFormula)
+			formula := d.Signals[0].Formula()
+			if d.Replicas != c.wantReplicas {
+				t.Errorf("Replicas = %d (%s), want %d", d.Replicas, formula, c.wantReplicas)
+			}
+			if !strings.Contains(formula, c.wantFormula) {
+				t.Errorf("Formula() = %q, want it to contain %q", formula, c.wantFormula)
 			}
 		})
 	}
