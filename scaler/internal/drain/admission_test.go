@@ -76,7 +76,7 @@ func TestServedRequestGetsItsWholeLimitAndFailsNobody(t *testing.T) {
 	for elapsed := range 300 {
 		s.step(drain.Wait, "at edge-1", v).expectNested(fromAll).advanceClock(time.Second)
 		if got := s.orders(v).ReleasesHeldCalls; got != (elapsed >= 90) {
-			t.Fatalf("held calls are released after %d s: %t", elapsed, got)
+			t.Fatalf("ReleasesHeldCalls after %d s = %t, want %t", elapsed, got, !got)
 		}
 	}
 	s.step(drain.Publish, "", v).edgeServes(1, drain.Report{Served: 1}).rereadEdgeList().step(drain.Stop, "", v)
@@ -97,8 +97,11 @@ func TestExpiredStreamIsClosedAndReported(t *testing.T) {
 	open := drain.Report{Expired: 1}
 	s := lastHoldScript(t).edgeServes(1, open).step(drain.Publish, "", v).
 		edgeServes(1, open).step(drain.Wait, "the edges to close", v)
-	if cuts := s.drain.Cuts; len(cuts) != 1 || !strings.Contains(cuts[0].Describe(drain.Restart), "HttpTimeout") {
-		t.Errorf("the cuts are %+v", cuts)
+	if len(s.drain.Cuts) != 1 {
+		t.Fatalf("Cuts = %+v, want exactly one", s.drain.Cuts)
+	}
+	if got := s.drain.Cuts[0].Describe(drain.Restart); !strings.Contains(got, "HttpTimeout") {
+		t.Errorf("description of the cut = %q, want it to name HttpTimeout", got)
 	}
 }
 
@@ -180,6 +183,6 @@ func TestAllReadyReplicasServeWhileOneHasARequest(t *testing.T) {
 	s.step(drain.Publish, "", victim(0), victim(1)).edgesReport(victim(0), 0, 0).edgesReport(victim(1), 1, 0).
 		advanceClock(3*time.Second).step(drain.Wait, "1 open on fn-hello-1", victim(0), victim(1)).expectServes(true)
 	if s.orders(victim(1)).Serves {
-		t.Error("an unready replica serves")
+		t.Error("Serves of the unready replica = true, want false")
 	}
 }

@@ -24,8 +24,11 @@ func (s *script) expectClosure(v drain.Victim, want wire.Closure, nextStepIn tim
 	if nextStepIn > 0 {
 		wantAt = s.now.Add(nextStepIn)
 	}
-	if got := s.orders(v).Closure; got != want || !s.drain.NextStepAt.Equal(wantAt) {
-		s.t.Fatalf("closure %d and next step at %v, want %d and %v", got, s.drain.NextStepAt, want, wantAt)
+	if got := s.orders(v).Closure; got != want {
+		s.t.Fatalf("Closure of %s = %v, want %v", v.Name, got, want)
+	}
+	if !s.drain.NextStepAt.Equal(wantAt) {
+		s.t.Fatalf("NextStepAt = %v, want %v", s.drain.NextStepAt, wantAt)
 	}
 	return s
 }

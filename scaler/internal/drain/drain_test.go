@@ -68,8 +68,11 @@ func (s *script) step(wantAction drain.Action, wantWaitingFor string, victims ..
 	var got drain.Action
 	var description string
 	s.drain, got, description = drain.Step(s.drain, s.in)
-	if got != wantAction || !strings.Contains(description, wantWaitingFor) {
-		s.t.Fatalf("step says %d, awaiting %q; want %d, … %s …", got, description, wantAction, wantWaitingFor)
+	if got != wantAction {
+		s.t.Fatalf("action of Step() = %d (waiting for %q), want %d", got, description, wantAction)
+	}
+	if !strings.Contains(description, wantWaitingFor) {
+		s.t.Fatalf("description of Step() = %q, want it to contain %q", description, wantWaitingFor)
 	}
 	var gotVictims []drain.Victim
 	if s.drain != nil {
@@ -202,9 +205,11 @@ func TestMissingReplicasNeedNoVictim(t *testing.T) {
 // expectStopped checks the stoppable victims and the remaining count, and then removes those victims.
 func (s *script) expectStopped(wantRemaining int, victims ...drain.Victim) *script {
 	s.t.Helper()
-	if s.drain.RemainingReplicas != wantRemaining || !slices.Equal(s.drain.Stoppable, victims) {
-		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.RemainingReplicas, victims,
-			wantRemaining)
+	if s.drain.RemainingReplicas != wantRemaining {
+		s.t.Fatalf("RemainingReplicas = %d, want %d", s.drain.RemainingReplicas, wantRemaining)
+	}
+	if !slices.Equal(s.drain.Stoppable, victims) {
+		s.t.Fatalf("Stoppable = %v, want %v", s.drain.Stoppable, victims)
 	}
 	s.in.RequestedReplicas = wantRemaining
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
@@ -300,9 +305,9 @@ func TestReplicasWithoutCallsAreChosenFirst(t *testing.T) {
 	for i, openCalls := range []int{0, 2, 1, 3} {
 		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true, OpenCalls: openCalls})
 	}
-	if got := drain.ChooseVictims(replicas, nil, 2, false, false); !slices.Equal(got,
-		[]drain.Victim{victim(0), victim(2)}) {
-		t.Errorf("chose %v", got)
+	got := drain.ChooseVictims(replicas, nil, 2, false, false)
+	if want := []drain.Victim{victim(0), victim(2)}; !slices.Equal(got, want) {
+		t.Errorf("ChooseVictims() = %v, want the least busy, %v", got, want)
 	}
 }
 
@@ -313,12 +318,12 @@ func TestChooseTakesTheHighestIndexByNumber(t *testing.T) {
 		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true})
 	}
 	got := drain.ChooseVictims(replicas, nil, 10, false, false)
-	if !slices.Equal(got, []drain.Victim{victim(10), victim(11)}) {
-		t.Errorf("chose %v", got)
+	if want := []drain.Victim{victim(10), victim(11)}; !slices.Equal(got, want) {
+		t.Errorf("ChooseVictims() = %v, want the highest ordinals, %v", got, want)
 	}
-	if got := drain.ChooseVictims(replicas, []drain.Victim{victim(3)}, 11, false, false); !slices.Equal(got,
-		[]drain.Victim{victim(3)}) {
-		t.Errorf("did not keep the one chosen before: %v", got)
+	got = drain.ChooseVictims(replicas, []drain.Victim{victim(3)}, 11, false, false)
+	if want := []drain.Victim{victim(3)}; !slices.Equal(got, want) {
+		t.Errorf("ChooseVictims() = %v, want the one chosen before, %v", got, want)
 	}
 }
 
@@ -327,8 +332,8 @@ func TestOrderedChooseUsesOnlyOrdinal(t *testing.T) {
 	replicas := []drain.Replica{
 		{Victim: victim(0)}, {Victim: victim(1), Routable: true}, {Victim: victim(2), Routable: true},
 	}
-	if got := drain.ChooseVictims(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got,
-		[]drain.Victim{victim(2)}) {
-		t.Errorf("chose %v", got)
+	got := drain.ChooseVictims(replicas, []drain.Victim{victim(1)}, 2, true, false)
+	if want := []drain.Victim{victim(2)}; !slices.Equal(got, want) {
+		t.Errorf("ChooseVictims() = %v, want the highest ordinal, %v", got, want)
 	}
 }

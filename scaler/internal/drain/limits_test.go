@@ -78,7 +78,7 @@ func TestLimitsFor(t *testing.T) {
 			want.Admitted = manual.Timeout
 		}
 		if got := drain.LimitsFor(c.reason, c.timeouts); got != want {
-			t.Errorf("row %d, %s: %+v, want %+v", i, c.reason, got, want)
+			t.Errorf("row %d: LimitsFor(%s) = %+v, want %+v", i, c.reason, got, want)
 		}
 	}
 }
