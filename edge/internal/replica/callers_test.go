@@ -55,10 +55,10 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 		}
 		addr := netip.MustParseAddr(c.address)
 		if got := f.Trusts(addr); got != c.wantTrusted {
-			t.Errorf("%s is trusted by %s: %v", c.address, c.function, got)
+			t.Errorf("%s: Trusts(%s) = %t, want %t", c.function, c.address, got, c.wantTrusted)
 		}
 		if got := f.AcceptsEventsFrom(addr); got != c.wantEventsAccepted {
-			t.Errorf("events from %s are accepted by %s: %v", c.address, c.function, got)
+			t.Errorf("%s: AcceptsEventsFrom(%s) = %t, want %t", c.function, c.address, got, c.wantEventsAccepted)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
 		}
 		s.Apply(record, &function.Specification{})
 		if got := s.Trusts(addr); got != step.wantTrusted {
-			t.Errorf("after %s was scaled to %d, trusted is %v", step.function, step.replicas, got)
+			t.Errorf("Trusts() after %s was scaled to %d = %t, want %t", step.function, step.replicas, got, step.wantTrusted)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +17,7 @@ func distributeCalls(t *testing.T, f *replica.Function, n int) map[string]int {
 	for range n {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
-			t.Fatal("no replica")
+			t.Fatalf("TryLeaseReplica() = false after the calls %v, want %d leases", got, n)
 		}
 		got[lease.Name]++
 		defer lease.End()
@@ -41,13 +42,14 @@ func TestNewReplicaGetsSlowStart(t *testing.T) {
 			time.Sleep(want.delay)
 			if got := distributeCalls(t, f, 21); got["fn-fib-3"] < want.newReplicaCalls-1 ||
 				got["fn-fib-3"] > want.newReplicaCalls+1 {
-				t.Errorf("%v later: %v, want about %d for the third", want.delay, got, want.newReplicaCalls)
+				t.Errorf("distribution of 21 calls %v later = %v, want about %d for fn-fib-3",
+					want.delay, got, want.newReplicaCalls)
 			}
 		}
 		// A function table update must not restart the slow start.
 		s.Apply(newRecord(1, 3, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready)), defaultSpec())
 		if got := distributeCalls(t, f, 21); got["fn-fib-3"] != 7 {
-			t.Errorf("after another record: %v", got)
+			t.Errorf("distribution of 21 calls after another record = %v, want 7 for fn-fib-3", got)
 		}
 	})
 }
@@ -61,7 +63,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 			t.Helper()
 			lease, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
 			if !ok {
-				t.Fatal("cannot be reserved")
+				t.Fatal("TryLeaseNamedReplica(fn-fib-1) = false, want true")
 			}
 			lease.MarkFailed()
 			lease.End()
@@ -69,21 +71,26 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		failCall()
 		failCall()
 		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 5 {
-			t.Errorf("after two failed calls it gets %d of 10", got)
+			t.Errorf("after two failed calls the replica got %d of 10, want 5", got)
 		}
 		failCall()
-		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 || s.TimesReplicasAvoided() != 1 {
-			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.TimesReplicasAvoided())
+		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 {
+			t.Errorf("after three failed calls the replica got %d of 10, want 0", got)
+		}
+		if got := s.TimesReplicasAvoided(); got != 1 {
+			t.Errorf("TimesReplicasAvoided() = %d, want 1", got)
 		}
 		// Single trial calls follow at growing intervals.
 		for i, pause := range []time.Duration{
 			time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 30 * time.Second, 30 * time.Second,
 		} {
 			time.Sleep(pause - time.Millisecond)
-			callsBeforeExpiry := distributeCalls(t, f, 10)["fn-fib-1"]
+			if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 {
+				t.Errorf("trial %d: calls before the suspicion expired = %d, want 0", i, got)
+			}
 			time.Sleep(2 * time.Millisecond)
-			if got := distributeCalls(t, f, 10)["fn-fib-1"]; callsBeforeExpiry != 0 || got != 1 {
-				t.Errorf("trial %d: %d calls before the suspicion expired, %d after", i, callsBeforeExpiry, got)
+			if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 1 {
+				t.Errorf("trial %d: calls after the suspicion expired = %d, want 1", i, got)
 			}
 		}
 		time.Sleep(31 * time.Second)
@@ -93,7 +100,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 			lease.End()
 		}
 		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 5 {
-			t.Errorf("after a response it gets %d of 10", got)
+			t.Errorf("after a response the replica got %d of 10 calls, want 5", got)
 		}
 	})
 }
@@ -106,7 +113,7 @@ func TestOnlyReplicaIsUsedEvenIfSuspected(t *testing.T) {
 		for i := range 100 {
 			lease, ok := f.TryLeaseReplica(load.Sync, nil)
 			if !ok {
-				t.Fatalf("call %d finds no replica", i)
+				t.Fatalf("TryLeaseReplica() after %d failures = false, want the only replica", i)
 			}
 			if i%2 == 0 {
 				lease.MarkFailed()
@@ -132,17 +139,17 @@ func TestRefusingReplicaIsReportedAfterOneSecond(t *testing.T) {
 		for range 10 {
 			lease.MarkDialFailed(true)
 			if got := f.RefusingReplicas(); len(got) != 0 {
-				t.Fatalf("reported too early: %v", got)
+				t.Fatalf("RefusingReplicas() within the first second = %v, want none", got)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		lease.MarkDialFailed(true)
-		if got := f.RefusingReplicas(); len(got) != 1 || got[0] != "fn-fib-1" {
-			t.Fatalf("after a second, Refusing = %v", got)
+		if got := f.RefusingReplicas(); !slices.Equal(got, []string{"fn-fib-1"}) {
+			t.Fatalf("RefusingReplicas() after a second = %v, want [fn-fib-1]", got)
 		}
 		lease.MarkResponded()
 		if got := f.RefusingReplicas(); len(got) != 0 {
-			t.Fatalf("still reported after a response: %v", got)
+			t.Fatalf("RefusingReplicas() after a response = %v, want none", got)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func TestHoldersAreTheClientsOfStandingConnections(t *testing.T) {
 			got += fmt.Sprintln(holder.GetAddress(), holder.GetConnections(), holder.GetAgeMs())
 		}
 		if want := "10.0.0.2 2 4000\n10.0.0.1 1 3000\n"; got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("address, connections and age of Holders() = %q, want %q", got, want)
 		}
 	})
 }

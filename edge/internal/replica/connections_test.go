@@ -36,7 +36,7 @@ func (fx *drainFixture) apply(state wire.ReplicaState, closure wire.Closure) {
 func (fx *drainFixture) lease(name string) *replica.Lease {
 	l, ok := fx.f.TryLeaseNamedReplica(name, load.Sync)
 	if !ok {
-		fx.t.Fatal("no replica")
+		fx.t.Fatalf("TryLeaseNamedReplica(%s) = false, want true", name)
 	}
 	l.MarkStreaming()
 	fx.t.Cleanup(l.End)
@@ -62,8 +62,14 @@ func (fx *drainFixture) expectClosed(what string, c *replica.Connection, want bo
 func (fx *drainFixture) expectReport(open, connections, closedSilent uint32) {
 	fx.t.Helper()
 	got := fx.f.DrainingReplicas()[0]
-	if got.GetOpen() != open || got.GetConnections() != connections || got.GetClosedSilent() != closedSilent {
-		fx.t.Errorf("report %v, want %d open, %d connections and %d closed", got, open, connections, closedSilent)
+	if got.GetOpen() != open {
+		fx.t.Errorf("reported Open = %d, want %d", got.GetOpen(), open)
+	}
+	if got.GetConnections() != connections {
+		fx.t.Errorf("reported Connections = %d, want %d", got.GetConnections(), connections)
+	}
+	if got.GetClosedSilent() != closedSilent {
+		fx.t.Errorf("reported ClosedSilent = %d, want %d", got.GetClosedSilent(), closedSilent)
 	}
 }
 
@@ -86,8 +92,8 @@ func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 			fx.apply(draining, closure)
 			fx.wait(time.Minute)
 			for kind, c := range connections {
-				if c.MustClose() != slices.Contains(covered, kind) {
-					t.Errorf("%s: kind %d is closed: %t", closure, kind, c.MustClose())
+				if got, want := c.MustClose(), slices.Contains(covered, kind); got != want {
+					t.Errorf("%s: MustClose() of kind %d = %t, want %t", closure, kind, got, want)
 				}
 			}
 			fx.expectClosed("a WebSocket to another replica", other, false)
@@ -115,7 +121,7 @@ func TestClosureAppliesWhileItIsInEffect(t *testing.T) {
 	fx.apply(draining, wire.Closure_CLOSURE_UPGRADED)
 	fx.apply(draining, wire.Closure_CLOSURE_ALL)
 	if closeCount != 1 {
-		t.Errorf("closed %d times", closeCount)
+		t.Errorf("the connection was closed %d times, want once", closeCount)
 	}
 	fx.expectReport(2, 1, 0) // until it has finished closing
 	first.End()
@@ -177,7 +183,7 @@ func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
 			t.Helper()
 			want := load.Counts{SyncCalls: calls, Streams: calls, Standing: standing, Silent: silent}
 			if got := fx.f.Load().Counts(); got != want {
-				t.Errorf("%+v, want %+v", got, want)
+				t.Errorf("Counts() = %+v, want %+v", got, want)
 			}
 		}
 		lease := fx.lease("fn-fib-1")
@@ -205,7 +211,7 @@ func TestClosingHandshakeIsNoActivity(t *testing.T) {
 		fx.apply(wire.ReplicaState_REPLICA_STATE_DRAINING, wire.Closure_CLOSURE_ALL)
 		socket.RecordActivity()
 		if fx.f.Load().ActiveWithin(time.Second) {
-			t.Error("the close frame keeps the function awake")
+			t.Error("ActiveWithin(1s) after the close frame = true, want the function to stay idle")
 		}
 	})
 }

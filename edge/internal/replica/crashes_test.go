@@ -62,7 +62,7 @@ func TestCrashLoopDetection(t *testing.T) {
 		applyReplicas(newReplica(1, ready))
 		checkState(false, true)
 		if diagnosis := f.Diagnosis(&internalCaller); diagnosis != "" {
-			t.Errorf("Diagnosis of a ready function = %q", diagnosis)
+			t.Errorf("Diagnosis() of a ready function = %q, want none", diagnosis)
 		}
 	})
 }

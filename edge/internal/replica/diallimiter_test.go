@@ -27,8 +27,11 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	notifications := 0
 	s.OnAvailable = func(*replica.Function) { notifications++ }
 	initialLeases := leaseUpTo(f, 100)
-	if len(initialLeases) != 100 || f.HasFullAcceptBacklog() {
-		t.Fatalf("%d leases before any timeout, full: %v", len(initialLeases), f.HasFullAcceptBacklog())
+	if len(initialLeases) != 100 {
+		t.Fatalf("leases before any timeout = %d, want 100", len(initialLeases))
+	}
+	if f.HasFullAcceptBacklog() {
+		t.Fatal("HasFullAcceptBacklog() before any timeout = true, want false")
 	}
 	initialLeases[0].MarkReached()
 	for _, lease := range initialLeases[50:] { // these dials time out
@@ -42,12 +45,20 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if redialCount != 1 || !f.HasFullAcceptBacklog() || len(leaseUpTo(f, 1)) != 0 ||
-		len(f.ReplicasWithRecentDialTimeouts()) != 1 {
-		t.Fatalf("%d calls may redial, full: %v", redialCount, f.HasFullAcceptBacklog())
+	if redialCount != 1 {
+		t.Fatalf("%d calls may redial, want 1", redialCount)
+	}
+	if !f.HasFullAcceptBacklog() {
+		t.Fatal("HasFullAcceptBacklog() after the timeouts = false, want true")
+	}
+	if got := len(leaseUpTo(f, 1)); got != 0 {
+		t.Fatalf("new leases during the redial = %d, want 0", got)
+	}
+	if got := f.ReplicasWithRecentDialTimeouts(); len(got) != 1 {
+		t.Fatalf("ReplicasWithRecentDialTimeouts() = %q, want one", got)
 	}
 	if delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
-		t.Error("the dial cap was applied to a delivery")
+		t.Error("a delivery got no lease, want it exempt from the dial cap")
 	} else {
 		delivery.End()
 	}
@@ -55,11 +66,14 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	if notifications == 0 {
 		t.Error("pending requests were not notified")
 	}
-	if leases := leaseUpTo(f, 5); len(leases) != 1 || !leases[0].IsDialLimited() {
-		t.Fatalf("%d calls may connect after one that had to wait", len(leases))
-	} else {
-		leases[0].MarkConnected(false)
+	cappedLeases := leaseUpTo(f, 5)
+	if len(cappedLeases) != 1 {
+		t.Fatalf("%d calls may connect after a delayed connection, want 1", len(cappedLeases))
 	}
+	if !cappedLeases[0].IsDialLimited() {
+		t.Fatal("IsDialLimited() after a delayed connection = false, want true")
+	}
+	cappedLeases[0].MarkConnected(false)
 	for _, want := range []int{2, 4, 8, 16, 100} { // each fast dial doubles the cap
 		leases := leaseUpTo(f, 100)
 		if len(leases) != want {
@@ -71,7 +85,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 		}
 	}
 	if f.HasFullAcceptBacklog() {
-		t.Error("the cap was never lifted")
+		t.Error("HasFullAcceptBacklog() after the fast dials = true, want the cap lifted")
 	}
 }
 
@@ -82,19 +96,27 @@ func TestBusyReplicaIsPreferredToRefusingOne(t *testing.T) {
 		busyLease, _ := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
 		refusingLease, _ := f.TryLeaseNamedReplica("fn-fib-2", load.Sync)
 		busyLease.MarkDialFailed(false)
-		if leases := leaseUpTo(f, 1); len(leases) != 1 || leases[0].Name != "fn-fib-2" {
-			t.Fatalf("%v, want the other one", leases)
+		leases := leaseUpTo(f, 1)
+		if len(leases) != 1 {
+			t.Fatalf("leases while fn-fib-1 is busy = %d, want 1", len(leases))
+		}
+		if leases[0].Name != "fn-fib-2" {
+			t.Fatalf("the call went to %s, want fn-fib-2", leases[0].Name)
 		}
 		if !busyLease.TryRedial() {
-			t.Fatal("the call may not redial the busy replica")
+			t.Fatal("TryRedial() of the busy replica = false, want true")
 		}
 		refusingLease.MarkDialFailed(true)
 		if leases := leaseUpTo(f, 1); len(leases) != 0 {
-			t.Errorf("%s was chosen although it refuses connections", leases[0].Name)
+			t.Errorf("a call went to %s, want no lease while one replica is busy and the other refuses", leases[0].Name)
 		}
 		time.Sleep(2 * time.Second)
-		if leases := leaseUpTo(f, 5); len(leases) != 1 || leases[0].Name != "fn-fib-2" {
-			t.Errorf("%d calls, want one trial call", len(leases))
+		leases = leaseUpTo(f, 5)
+		if len(leases) != 1 {
+			t.Fatalf("leases after 2 s = %d, want one trial call", len(leases))
+		}
+		if leases[0].Name != "fn-fib-2" {
+			t.Errorf("the trial call went to %s, want fn-fib-2", leases[0].Name)
 		}
 	})
 }

@@ -26,6 +26,21 @@ func (s *slotFixture) applyReplica(state wire.ReplicaState, takesEvents bool) {
 	}, &s.spec)
 }
 
+// checkOnlyEventsOpen checks that the draining replica reports want open calls, and counts all of them as events.
+func (s *slotFixture) checkOnlyEventsOpen(want uint32) {
+	s.Helper()
+	report := s.function().DrainingReplicas()[0]
+	if got := report.GetOpen(); got != want {
+		s.Errorf("reported Open = %d, want %d", got, want)
+	}
+	if got := report.GetEvents(); got != want {
+		s.Errorf("reported Events = %d, want %d", got, want)
+	}
+	if got := report.GetAdmitted(); got != 0 {
+		s.Errorf("reported Admitted = %d, want 0", got)
+	}
+}
+
 func TestDrainingReplicaGetsEventsOnlyIfTheScalerSaysSo(t *testing.T) {
 	t.Parallel()
 	s := newSlotFixture(t, 0, 1) // no slot is granted, and events need none
@@ -45,9 +60,11 @@ func TestDrainingReplicaGetsEventsOnlyIfTheScalerSaysSo(t *testing.T) {
 		if isLeased {
 			lease.End()
 		}
-		if isTarget != c.want || isLeased != c.want {
-			t.Errorf("%v with TakesEvents %v: is a target = %v, is leased = %v, want %v",
-				c.state, c.takesEvents, isTarget, isLeased, c.want)
+		if isTarget != c.want {
+			t.Errorf("%v with TakesEvents %t: is a target = %t, want %t", c.state, c.takesEvents, isTarget, c.want)
+		}
+		if isLeased != c.want {
+			t.Errorf("%v with TakesEvents %t: TryLeaseForEvent() = %t, want %t", c.state, c.takesEvents, isLeased, c.want)
 		}
 	}
 }
@@ -57,12 +74,6 @@ func TestEventOfDrainIsReportedApartAndIsNoActivity(t *testing.T) {
 	s := newSlotFixture(t, 0, 0)
 	f := s.function()
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
-	checkReport := func(want uint32) {
-		t.Helper()
-		if r := f.DrainingReplicas()[0]; r.GetOpen() != want || r.GetEvents() != want || r.GetAdmitted() != 0 {
-			t.Errorf("DrainingReplicas() = %v, want %d open, all of them events", r, want)
-		}
-	}
 	if _, ok := f.TryLeaseNamedReplica("f-0", load.Delivery); ok {
 		t.Error("a replica that takes only events got an async attempt")
 	}
@@ -71,15 +82,15 @@ func TestEventOfDrainIsReportedApartAndIsNoActivity(t *testing.T) {
 		t.Fatal("TryLeaseForEvent() = false, want true")
 	}
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, false)
-	checkReport(1)
+	s.checkOnlyEventsOpen(1)
 	if got := f.Load().Counts(); got != (load.Counts{}) {
 		t.Errorf("Counts() during the event = %+v, want none", got)
 	}
 	lease.End()
 	lease.End()
-	checkReport(0)
+	s.checkOnlyEventsOpen(0)
 	if _, wasActive := f.Load().IdleFor(); wasActive {
-		t.Error("the event restarted the idle timeout")
+		t.Error("the event restarted the idle timeout, want it not to count as activity")
 	}
 }
 
@@ -96,13 +107,9 @@ func TestEventHandlerMayCallItsFunctionDuringARestart(t *testing.T) {
 	if !ok {
 		t.Fatal("TryLeaseNested(itself) = false, want true")
 	}
-	if r := f.DrainingReplicas()[0]; r.GetOpen() != 1 || r.GetEvents() != 1 || r.GetAdmitted() != 0 {
-		t.Errorf("DrainingReplicas() = %v, want 1 open, counted as an event", r)
-	}
+	s.checkOnlyEventsOpen(1)
 	lease.End()
-	if r := f.DrainingReplicas()[0]; r.GetOpen() != 0 || r.GetEvents() != 0 {
-		t.Errorf("DrainingReplicas() after the call = %v, want nothing open", r)
-	}
+	s.checkOnlyEventsOpen(0)
 
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, false)
 	if _, ok := f.TryLeaseNested(f); ok {

@@ -49,8 +49,12 @@ func TestSilentFeedIsStandingOnlyInAGroupSwitch(t *testing.T) {
 		watch.RecordActivity()
 		slowReader.SetBlocked(false)
 		fx.expectReport(7, 1, 0)
-		if counts := fx.f.Load().Counts(); counts.Standing != 1 || counts.Silent != 1 {
-			t.Errorf("the load is %+v, want one silent connection", counts)
+		counts := fx.f.Load().Counts()
+		if counts.Standing != 1 {
+			t.Errorf("standing connections = %d, want 1", counts.Standing)
+		}
+		if counts.Silent != 1 {
+			t.Errorf("silent connections = %d, want 1", counts.Silent)
 		}
 		fx.wait(30 * time.Second)
 		fx.expectReport(7, 3, 0)
@@ -105,7 +109,7 @@ func TestServedFeedsExpireInTheLastHold(t *testing.T) {
 		fx.wait(time.Hour)
 		fx.drainWith(func(*wire.FunctionRecord, *wire.Replica) {})
 		if _, ok := fx.f.TryLeaseReplica(load.Sync, nil); ok {
-			t.Error("a call was served in the last hold")
+			t.Error("TryLeaseReplica() in the last hold = true, want false")
 		}
 		fx.wait(httpTimeout/2 - 1)
 		expectExpired(0)

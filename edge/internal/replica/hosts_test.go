@@ -34,8 +34,12 @@ func TestLongestPathPrefixWinsUnderAHost(t *testing.T) {
 		{"foreign.test.example", "/api", "foreign"}, {"foreign.test.example", "/", replica.NoFunction},
 		{"unknown.org", "/api", ""},
 	} {
-		if got, ok := s.FunctionNameForHost(c.host, c.path); got != c.want || ok != (c.want != "") {
-			t.Errorf("%s%s goes to %q (%v), want %q", c.host, c.path, got, ok, c.want)
+		got, ok := s.FunctionNameForHost(c.host, c.path)
+		if got != c.want {
+			t.Errorf("FunctionNameForHost(%q, %q) = %q, want %q", c.host, c.path, got, c.want)
+		}
+		if want := c.want != ""; ok != want {
+			t.Errorf("FunctionNameForHost(%q, %q) knows the host = %t, want %t", c.host, c.path, ok, want)
 		}
 	}
 }

@@ -59,12 +59,15 @@ func TestIdentityDecidesTrust(t *testing.T) {
 		web.Replicas[0].Host = callerIP
 		c.edit(web)
 		s.Apply(web, &function.Specification{DefaultTrust: c.trust})
-		if backend.Trusts(callerAddr) != c.wantTrusted || backend.TrustsRelay(callerAddr) != c.wantRelay {
-			t.Errorf("%s: trusted %v, as a relay %v", name, backend.Trusts(callerAddr), backend.TrustsRelay(callerAddr))
+		if got := backend.Trusts(callerAddr); got != c.wantTrusted {
+			t.Errorf("%s: Trusts() = %t, want %t", name, got, c.wantTrusted)
+		}
+		if got := backend.TrustsRelay(callerAddr); got != c.wantRelay {
+			t.Errorf("%s: TrustsRelay() = %t, want %t", name, got, c.wantRelay)
 		}
 		s.Apply(&record{Name: web.GetName(), Deleted: true}, nil)
 		if backend.Trusts(callerAddr) {
-			t.Errorf("%s: still trusted after its deletion", name)
+			t.Errorf("%s: Trusts() after the caller's deletion = true, want false", name)
 		}
 	}
 }
@@ -85,11 +88,14 @@ func TestStoppingReplicaLosesItsAddress(t *testing.T) {
 			s.Apply(callerRecord(wire.ReplicaState_REPLICA_STATE_GONE, address), &function.Specification{})
 			time.Sleep(29 * time.Second)
 			if !backend.Trusts(callerAddr) {
-				t.Error("not trusted during its grace period")
+				t.Error("Trusts() during the grace period = false, want true")
 			}
 			lose(s)
-			if s.Trusts(callerAddr) || backend.TrustsRelay(callerAddr) {
-				t.Errorf("still trusted although %s", name)
+			if s.Trusts(callerAddr) {
+				t.Errorf("%s: Trusts() = true, want false", name)
+			}
+			if backend.TrustsRelay(callerAddr) {
+				t.Errorf("%s: TrustsRelay() = true, want false", name)
 			}
 		})
 	}
@@ -105,8 +111,11 @@ func TestUnknownAddressWaits(t *testing.T) {
 			addr := netip.MustParseAddr(ip)
 			start := time.Now()
 			s.WaitForAddress(t.Context(), addr)
-			if time.Since(start) != want || backend.Trusts(addr) != (ip == callerIP) {
-				t.Errorf("%s: waited %v, want %v; trusted: %v", why, time.Since(start), want, backend.Trusts(addr))
+			if got := time.Since(start); got != want {
+				t.Errorf("%s: WaitForAddress(%s) took %v, want %v", why, ip, got, want)
+			}
+			if got, wantTrusted := backend.Trusts(addr), ip == callerIP; got != wantTrusted {
+				t.Errorf("%s: Trusts(%s) = %t, want %t", why, ip, got, wantTrusted)
 			}
 		}
 		expectWait("nothing starts", "192.0.2.1", 0)

@@ -11,8 +11,11 @@ import (
 func leaseSecondaryPort(t *testing.T, f *replica.Function) *replica.Lease {
 	t.Helper()
 	leases := leaseUpTo(f, 1)
-	if len(leases) == 0 || leases[0].UsePort(&replica.Port{Number: 2222, ReplicaPort: 22, TCP: true}) != nil {
-		t.Fatal("no lease for the secondary port")
+	if len(leases) == 0 {
+		t.Fatal("got no lease for the secondary port, want one")
+	}
+	if err := leases[0].UsePort(&replica.Port{Number: 2222, ReplicaPort: 22, TCP: true}); err != nil {
+		t.Fatalf("UsePort(2222) = %v, want nil", err)
 	}
 	return leases[0]
 }
@@ -24,8 +27,11 @@ func TestUnreachableSecondaryPortDoesNotCapDials(t *testing.T) {
 	lease.MarkDialFailed(false)
 	lease.TryRedial()
 	leases := leaseUpTo(f, 5)
-	if len(leases) != 5 || f.HasFullAcceptBacklog() {
-		t.Fatalf("%d of 5 calls to the first port may connect", len(leases))
+	if len(leases) != 5 {
+		t.Fatalf("%d calls to the first port may connect, want all 5", len(leases))
+	}
+	if f.HasFullAcceptBacklog() {
+		t.Fatal("HasFullAcceptBacklog() after a timeout on the secondary port = true, want false")
 	}
 
 	leases[0].MarkDialFailed(false) // now the first port has a cap of 1

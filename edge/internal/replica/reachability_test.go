@@ -16,8 +16,11 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 		defer lease.End()
 		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()
-			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.ReplicasWithRecentDialTimeouts()) != wantBacklogFull {
-				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.ReplicasWithRecentDialTimeouts())
+			if got := f.UnreachableReplicas(); len(got) != wantUnreachable {
+				t.Errorf("%s: UnreachableReplicas() = %q, want %d of them", stage, got, wantUnreachable)
+			}
+			if got := f.ReplicasWithRecentDialTimeouts(); len(got) != wantBacklogFull {
+				t.Errorf("%s: ReplicasWithRecentDialTimeouts() = %q, want %d of them", stage, got, wantBacklogFull)
 			}
 		}
 		lease.MarkDialFailed(false)

@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -58,7 +59,7 @@ func newSet(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Func
 	s.Apply(rec, defaultSpec())
 	f, ok := s.Get("fib")
 	if !ok {
-		t.Fatal("the function is not there")
+		t.Fatal("Get(fib) found nothing, want the applied function")
 	}
 	return s, f
 }
@@ -72,6 +73,13 @@ func openCallsOnDrainingReplicas(f *replica.Function) map[string]int {
 	return counts
 }
 
+func expectUsable(t *testing.T, f *replica.Function, when string, want int) {
+	t.Helper()
+	if got := len(f.UsableReplicas()); got != want {
+		t.Fatalf("usable replicas %s = %d, want %d", when, got, want)
+	}
+}
+
 // A lease is one call's claim on a replica. Six open leases on three ready replicas must be spread as two per
 // replica.
 func TestLeasesAreSpreadEvenly(t *testing.T) {
@@ -82,15 +90,19 @@ func TestLeasesAreSpreadEvenly(t *testing.T) {
 	for range 6 {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
-			t.Fatal("no replica")
+			t.Fatalf("TryLeaseReplica() = false after the calls %v, want 6 leases", got)
 		}
 		got[lease.Name]++
 	}
-	if got["fn-fib-1"] != 2 || got["fn-fib-2"] != 2 || got["fn-fib-3"] != 2 {
-		t.Errorf("reservations %v, want 2 each", got)
+	if want := map[string]int{"fn-fib-1": 2, "fn-fib-2": 2, "fn-fib-3": 2}; !maps.Equal(got, want) {
+		t.Errorf("distribution of 6 calls = %v, want %v", got, want)
 	}
-	if busy := f.BusyReplicas(); len(busy) != 3 || busy[0].GetOpen() != 2 {
-		t.Errorf("busy replicas: %v", busy)
+	busy := f.BusyReplicas()
+	if len(busy) != 3 {
+		t.Fatalf("BusyReplicas() = %v, want 3 of them", busy)
+	}
+	if got := busy[0].GetOpen(); got != 2 {
+		t.Errorf("open calls of the first busy replica = %d, want 2", got)
 	}
 }
 
@@ -111,7 +123,7 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 			callers.Go(func() {
 				lease, ok := f.TryLeaseReplica(load.Sync, nil)
 				if !ok {
-					t.Error("no replica")
+					t.Errorf("TryLeaseReplica() among %d replicas = false, want true", n)
 					return
 				}
 				mu.Lock()
@@ -126,7 +138,7 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 			}
 		}
 		if len(got) != n {
-			t.Errorf("only %d of %d replicas were used", len(got), n)
+			t.Errorf("%d replicas were used, want all %d", len(got), n)
 		}
 	}
 }
@@ -152,13 +164,13 @@ func TestUsabilityFollowsReplicaState(t *testing.T) {
 		}
 	}
 	if _, ok := f.TryLeaseNamedReplica("fn-fib-3", load.Delivery); ok {
-		t.Error("a draining replica was reserved")
+		t.Error("TryLeaseNamedReplica() of a draining replica = true, want false")
 	}
 	if _, ok := f.TryLeaseNamedReplica("fn-fib-9", load.Delivery); ok {
-		t.Error("an unknown replica was reserved")
+		t.Error("TryLeaseNamedReplica() of an unknown replica = true, want false")
 	}
 	if _, ok := f.TryLeaseReplica(load.Sync, func(r *replica.Replica) bool { return true }); ok {
-		t.Error("a replica that was tried already was chosen")
+		t.Error("TryLeaseReplica() after every replica was tried = true, want false")
 	}
 }
 
@@ -170,31 +182,30 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 	r := f.Replicas()[0]
 	for _, want := range []int32{1, 2, 0} {
 		if openProbes := r.BeginProbe(2); openProbes != want {
-			t.Fatalf("probe %d of two, want %d", openProbes, want)
+			t.Fatalf("BeginProbe(2) = %d, want %d", openProbes, want)
 		}
 	}
 	r.EndProbe(f, false)
-	if len(f.UsableReplicas()) != 0 || notifications != 0 {
-		t.Fatal("a failed probe made the replica usable")
+	expectUsable(t, f, "after a failed probe", 0)
+	if notifications != 0 {
+		t.Fatalf("OnAvailable was called %d times after a failed probe, want 0", notifications)
 	}
 	r.EndProbe(f, true)
-	if len(f.UsableReplicas()) != 1 || notifications != 1 {
-		t.Fatal("a successful probe did not make the replica usable")
+	expectUsable(t, f, "after a successful probe", 1)
+	if notifications != 1 {
+		t.Fatalf("OnAvailable was called %d times after a successful probe, want 1", notifications)
 	}
 	s.Apply(newRecord(1, 2, newReplica(1, starting)), defaultSpec()) // the orchestrator lags behind: still usable
-	if len(f.UsableReplicas()) != 1 {
-		t.Fatal("a lagging record overrode the successful probe")
-	}
+	expectUsable(t, f, "after a record that lags behind the probe", 1)
 	s.Apply(newRecord(1, 3, newReplica(1, ready)), defaultSpec())
 	s.Apply(newRecord(1, 4, newReplica(1, starting)), defaultSpec()) // after Ready, only the orchestrator decides
-	if len(f.UsableReplicas()) != 0 {
-		t.Fatal("a replica that is not ready any more is used")
-	}
+	expectUsable(t, f, "after the replica became unready", 0)
 	restarted := newReplica(1, starting)
 	restarted.Instance = "life-1b"
 	s.Apply(newRecord(1, 5, restarted), defaultSpec())
-	if len(f.UsableReplicas()) != 0 || !f.Replicas()[0].NeedsProbe() {
-		t.Fatal("a new incarnation must be probed again")
+	expectUsable(t, f, "after a restart", 0)
+	if !f.Replicas()[0].NeedsProbe() {
+		t.Fatal("NeedsProbe() after a restart = false, want true")
 	}
 }
 
@@ -212,7 +223,7 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	for range 2 {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
-			t.Fatal("no replica")
+			t.Fatalf("a just-woken replica took %d calls, want 2", len(leases))
 		}
 		leases = append(leases, lease)
 	}
@@ -220,7 +231,7 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 		t.Fatal("a third call went to a just-woken replica that may have two")
 	}
 	if d, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
-		t.Fatal("the warm-up limit was applied to a delivery")
+		t.Fatal("a delivery got no lease, want it exempt from the warm-up limit")
 	} else {
 		d.End()
 	}
@@ -228,14 +239,14 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	for range 10 {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
-			t.Fatal("no capacity after a call ended")
+			t.Fatal("TryLeaseReplica() after a call ended = false, want true")
 		}
 		lease.MarkResponded()
 		lease.End()
 	}
 	for range 20 {
 		if _, ok := f.TryLeaseReplica(load.Sync, nil); !ok {
-			t.Fatal("still limited after ten responses")
+			t.Fatal("TryLeaseReplica() after ten responses = false, want the warm-up limit lifted")
 		}
 	}
 }
@@ -248,8 +259,11 @@ func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	failedLease.End()
 	for range 5 {
 		lease, ok := f.TryLeaseReplica(load.Sync, nil)
-		if !ok || lease.Name == failedLease.Name {
-			t.Fatalf("the unreachable replica was chosen again while there is another")
+		if !ok {
+			t.Fatal("TryLeaseReplica() = false, want the reachable replica")
+		}
+		if lease.Name == failedLease.Name {
+			t.Fatalf("the call went to the unreachable %s, want the other replica", lease.Name)
 		}
 	}
 }
@@ -259,25 +273,27 @@ func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(3, 1))
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
-	if len(f.UsableReplicas()) != 1 || !f.UsableReplicas()[0].IsHinted {
-		t.Fatal("the hinted replica is not used")
+	expectUsable(t, f, "after a hint", 1)
+	if !f.UsableReplicas()[0].IsHinted {
+		t.Fatal("IsHinted before a record lists the replica = false, want true")
 	}
 	s.Apply(newRecord(3, 2), defaultSpec()) // same epoch, and the replica is not listed yet
-	if len(f.UsableReplicas()) != 1 {
-		t.Fatal("a record of the same epoch removed the hint")
-	}
+	expectUsable(t, f, "after a record of the hint's epoch", 1)
 	s.Apply(newRecord(3, 3, newReplica(1, starting)), defaultSpec())
-	if len(f.Replicas()) != 1 || f.Replicas()[0].IsHinted {
-		t.Fatal("the record did not take over")
+	if got := len(f.Replicas()); got != 1 {
+		t.Fatalf("replicas after a record lists the hinted one = %d, want 1", got)
+	}
+	if f.Replicas()[0].IsHinted {
+		t.Fatal("IsHinted after a record lists the replica = true, want false")
 	}
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
 	s.Apply(newRecord(4, 1), defaultSpec())
-	if len(f.Replicas()) != 0 {
-		t.Fatal("a hint outlived a new epoch")
+	if got := len(f.Replicas()); got != 0 {
+		t.Fatalf("replicas after a hint and an empty record of a new epoch = %d, want 0", got)
 	}
 	s.AddHint(&wire.ReplicaHint{Function: "other", Replica: newReplica(2, ready)})
 	if _, ok := s.Get("other"); ok {
-		t.Fatal("a hint created a function")
+		t.Fatal("a hint for an unknown function created it, want the hint ignored")
 	}
 }
 
@@ -288,28 +304,24 @@ func TestStaleHintIsIgnored(t *testing.T) {
 	s, f := newSet(t, newRecord(3, 1, newReplica(1, ready)))
 	s.Apply(newRecord(3, 2), defaultSpec())
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
-	if len(f.Replicas()) != 0 {
-		t.Fatal("a replica that has gone is used again")
+	if got := len(f.Replicas()); got != 0 {
+		t.Fatalf("replicas after a hint for one that has gone = %d, want 0", got)
 	}
 	s.Apply(newRecord(3, 3, newReplica(1, ready)), defaultSpec())
-	if len(f.UsableReplicas()) != 1 {
-		t.Fatal("a record did not bring the replica back")
-	}
+	expectUsable(t, f, "after a record lists the replica again", 1)
 	// A hint for a replica that was never in a record is dropped when a connection is refused.
 	s.Apply(newRecord(3, 4), defaultSpec())
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
 	lease, ok := f.TryLeaseReplica(load.Sync, nil)
 	if !ok {
-		t.Fatal("the hinted replica is not used")
+		t.Fatal("TryLeaseReplica() = false, want the hinted replica")
 	}
 	lease.MarkDialFailed(false)
-	if len(f.UsableReplicas()) != 1 {
-		t.Fatal("a dial timeout dropped the hint")
-	}
+	expectUsable(t, f, "after a dial to the hinted one timed out", 1)
 	lease.MarkDialFailed(true)
 	lease.End()
-	if len(f.Replicas()) != 0 {
-		t.Fatal("a refused connection did not drop the hint")
+	if got := len(f.Replicas()); got != 0 {
+		t.Fatalf("replicas after the hinted one refused a connection = %d, want 0", got)
 	}
 }
 
@@ -353,7 +365,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 		s.Apply(newRecord(1, seq, newReplica(1, draining), newReplica(2, ready)), defaultSpec())
 		err := testkit.Await(t.Context(), 5*time.Second, 0, func() error {
 			if n := openCallsOnDrainingReplicas(f)["fn-fib-1"]; n != 0 {
-				return fmt.Errorf("%d calls are open", n)
+				return fmt.Errorf("%d calls are open, want 0", n)
 			}
 			return nil
 		})
@@ -365,7 +377,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 		mu.Unlock()
 		for range 50 {
 			if n := openCallsOnDrainingReplicas(f)["fn-fib-1"]; n > 4 {
-				t.Errorf("open %d after zero", n)
+				t.Errorf("open calls after the replica reported zero = %d, want at most 4", n)
 			}
 		}
 		mu.Lock()
@@ -383,35 +395,41 @@ func TestOpenCallsSurviveReplicaReappearingAsDraining(t *testing.T) {
 	lease, _ := f.TryLeaseReplica(load.Sync, nil)
 	s.Apply(newRecord(2, 1), defaultSpec())
 	s.Apply(newRecord(2, 2, newReplica(1, draining)), defaultSpec())
-	if openCallsOnDrainingReplicas(f)["fn-fib-1"] != 1 {
-		t.Error("the open call was forgotten")
+	if got := openCallsOnDrainingReplicas(f)["fn-fib-1"]; got != 1 {
+		t.Errorf("open calls after the replica left the record and returned = %d, want 1", got)
 	}
 	lease.End()
-	if openCallsOnDrainingReplicas(f)["fn-fib-1"] != 0 {
-		t.Error("the end was not counted")
+	if got := openCallsOnDrainingReplicas(f)["fn-fib-1"]; got != 0 {
+		t.Errorf("open calls after the call ended = %d, want 0", got)
 	}
 }
 
 func TestTrustedAddressesFollowFunctionTable(t *testing.T) {
 	t.Parallel()
 	s, _ := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting)))
-	trusts := func(a string) bool { return s.Trusts(netip.MustParseAddr(a)) }
-	if !trusts("10.0.0.1") || !trusts("10.0.0.2") || trusts("10.0.0.12") || !trusts("::ffff:10.0.0.1") {
-		t.Error("addresses of trusted replicas are wrong")
+	checkTrust := func(who, addr string, want bool) {
+		t.Helper()
+		if got := s.Trusts(netip.MustParseAddr(addr)); got != want {
+			t.Errorf("%s: Trusts(%s) = %t, want %t", who, addr, got, want)
+		}
 	}
+	checkTrust("ready replica", "10.0.0.1", true)
+	checkTrust("starting replica", "10.0.0.2", true)
+	checkTrust("unknown address", "10.0.0.12", false)
+	checkTrust("IPv4-mapped address of a replica", "::ffff:10.0.0.1", true)
 	untrusted := defaultSpec()
 	untrusted.DefaultTrust = function.Untrusted
 	s.Apply(newRecord(1, 2, newReplica(1, ready)), untrusted)
-	if trusts("10.0.0.1") || trusts("10.0.0.2") {
-		t.Error("an untrusted function's replica is trusted")
-	}
+	checkTrust("replica of an untrusted function", "10.0.0.1", false)
+	checkTrust("removed replica", "10.0.0.2", false)
 	s.Apply(newRecord(1, 3, newReplica(1, ready)), defaultSpec())
 	s.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 4}, Deleted: true}, nil)
-	if trusts("10.0.0.1") {
-		t.Error("a deleted function's replica is trusted")
+	checkTrust("replica of a deleted function", "10.0.0.1", false)
+	if _, ok := s.Get("fib"); ok {
+		t.Error("Get(fib) found the deleted function, want nothing")
 	}
-	if _, ok := s.Get("fib"); ok || len(s.All()) != 0 {
-		t.Error("a deleted function is there")
+	if got := len(s.All()); got != 0 {
+		t.Errorf("functions after the deletion = %d, want 0", got)
 	}
 }
 
@@ -427,8 +445,12 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	}
 	checkOwner := func(host, name string) {
 		t.Helper()
-		if got, ok := s.FunctionNameForHost(host, "/"); got != name || ok != (name != "") {
-			t.Errorf("ByHost(%s) = %q, %v; want %q", host, got, ok, name)
+		got, ok := s.FunctionNameForHost(host, "/")
+		if got != name {
+			t.Errorf("FunctionNameForHost(%q) = %q, want %q", host, got, name)
+		}
+		if want := name != ""; ok != want {
+			t.Errorf("FunctionNameForHost(%q) knows the host = %t, want %t", host, ok, want)
 		}
 	}
 	checkOwner("app.example", "")
@@ -470,7 +492,11 @@ func TestDrainOfReplicaWithoutPortIsAcknowledged(t *testing.T) {
 		},
 	}, defaultSpec())
 	f, _ := s.Get("worker")
-	if got := f.DrainingReplicas(); len(got) != 1 || got[0].GetVersion().GetSeq() != 7 {
-		t.Errorf("got %v, want a report for version 7", got)
+	reports := f.DrainingReplicas()
+	if len(reports) != 1 {
+		t.Fatalf("DrainingReplicas() = %v, want one report", reports)
+	}
+	if got := reports[0].GetVersion().GetSeq(); got != 7 {
+		t.Errorf("version of the report = %d, want 7", got)
 	}
 }

@@ -29,19 +29,23 @@ func TestAdmittedCallsAreLimitedAndReportedApart(t *testing.T) {
 	s.checkReport(true, "f f-0=2/1") // the replica keeps its slots
 	checkDrain := func(open, admitted uint32) {
 		t.Helper()
-		if report := f.DrainingReplicas()[0]; report.GetOpen() != open || report.GetAdmitted() != admitted {
-			t.Errorf("got %v, want %d open and %d admitted", report, open, admitted)
+		report := f.DrainingReplicas()[0]
+		if report.GetOpen() != open {
+			t.Errorf("reported Open = %d, want %d", report.GetOpen(), open)
+		}
+		if report.GetAdmitted() != admitted {
+			t.Errorf("reported Admitted = %d, want %d", report.GetAdmitted(), admitted)
 		}
 	}
 	if _, ok := f.TryLeaseReplica(load.Sync, nil); ok {
-		t.Error("a call without a session was admitted")
+		t.Error("TryLeaseReplica() during the drain = true, want only calls of a session admitted")
 	}
 	admitted, ok := f.TryLeaseForSession(f.Replicas()[0])
 	if !ok {
-		t.Fatal("a session's call was refused")
+		t.Fatal("TryLeaseForSession() during the drain = false, want true")
 	}
 	if _, ok := f.TryLeaseForSession(f.Replicas()[0]); ok {
-		t.Error("the concurrency limit was exceeded")
+		t.Error("TryLeaseForSession() at the concurrency limit = true, want false")
 	}
 	checkDrain(2, 1)
 	admitted.End()
@@ -65,7 +69,10 @@ func TestEventStreamAdmittedAsRequestEndsWithTheSessions(t *testing.T) {
 		t.Error("the stream was closed at once, so its client would reconnect in a loop")
 	}
 	s.drainReplica(false)
-	if earlier.MustClose() || !admitted.MustClose() {
-		t.Errorf("closed the earlier stream: %v, the admitted one: %v", earlier.MustClose(), admitted.MustClose())
+	if earlier.MustClose() {
+		t.Error("MustClose() of the stream from before the drain = true, want false")
+	}
+	if !admitted.MustClose() {
+		t.Error("MustClose() of the stream admitted during the drain = false, want true")
 	}
 }

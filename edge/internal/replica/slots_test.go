@@ -101,7 +101,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	fx.checkReport(false, "")
 	fx.checkReport(true, "f =3/1 f-0=1/1")
 	if delivery, ok := f.TryLeaseNamedReplica("f-0", load.Delivery); !ok {
-		t.Error("a delivery was made to wait for a sync call's slot")
+		t.Error("a delivery got no lease, want it to need no sync call's slot")
 	} else {
 		delivery.End()
 	}
@@ -128,18 +128,18 @@ func TestRevokedSlotIsReturnedWhenCallEnds(t *testing.T) {
 	fx.grantSlots("f", "f-0", 2)
 	lease, ok := fx.function().TryLeaseReplica(load.Sync, nil)
 	if !ok {
-		t.Fatal("no slot")
+		t.Fatal("TryLeaseReplica() with two granted slots = false, want true")
 	}
 	fx.checkReport(false, "f f-0=2/1")
 	fx.grantSlots("f", "f-0", 0)
 	fx.checkReport(false, "f f-0=1/1")
 	if _, ok := fx.function().TryLeaseReplica(load.Sync, nil); ok {
-		t.Fatal("another call began")
+		t.Fatal("TryLeaseReplica() after the slots were withdrawn = true, want false")
 	}
 	before := fx.reportRequests.Load()
 	lease.End()
 	if fx.reportRequests.Load() == before {
-		t.Fatal("no report was requested")
+		t.Fatal("no report was requested when the call freed its withdrawn slot, want one")
 	}
 	fx.checkReport(false, "f")
 	lease.End() // a second End has no effect
@@ -204,7 +204,7 @@ func TestAcquireRacingWithRevokeIsCountedAsHeld(t *testing.T) {
 			runtime.Gosched()
 		}
 		if acquired.Load() && reserved == 0 {
-			t.Fatalf("round %d: a call runs, and nothing is held", round)
+			t.Fatalf("round %d: reservedCount() = 0 while a call runs, want its slot counted", round)
 		}
 	}
 }
@@ -218,9 +218,9 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	pickedReplica := f.pickReplica(nil)
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
 	if _, ok := f.leaseIfWithinLimits(pickedReplica, load.Sync, leaseBalanced); ok {
-		t.Error("the call has begun")
+		t.Error("leaseIfWithinLimits() of a replica that began to drain after it was picked = true, want false")
 	}
 	if open := f.DrainingReplicas()[0].GetOpen(); open != 0 {
-		t.Errorf("%d calls are open", open)
+		t.Errorf("open calls on the draining replica = %d, want 0", open)
 	}
 }

@@ -44,7 +44,7 @@ func TestEventIndexAgreesWithTheFunctions(t *testing.T) {
 			namespaces[f.Record().GetNamespace()] = true
 		}
 		if got := set.HasMultipleNamespaces(); got != (len(namespaces) > 1) {
-			t.Fatalf("step %d: HasMultipleNamespaces is %t with %v", step, got, namespaces)
+			t.Fatalf("step %d: HasMultipleNamespaces() with %v = %t, want %t", step, namespaces, got, !got)
 		}
 	}
 }

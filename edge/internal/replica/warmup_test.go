@@ -29,16 +29,22 @@ func TestWarmupLimitEndsAfterTwoSeconds(t *testing.T) {
 		s.Apply(newRecord(1, 2, newReplica(1, ready)), defaultSpec())
 		notified.Store(false)
 		time.Sleep(2*time.Second - time.Millisecond)
-		if got := leaseAll(f); got != 10 || !f.IsWarmingUp() {
+		if got := leaseAll(f); got != 10 {
 			t.Fatalf("%d calls during the warm-up, want 10", got)
+		}
+		if !f.IsWarmingUp() {
+			t.Fatal("IsWarmingUp() just before 2 s = false, want true")
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		if !notified.Load() {
 			t.Error("pending requests were not told that the warm-up has ended")
 		}
-		if got := leaseAll(f); got != 50 || f.IsWarmingUp() {
-			t.Errorf("limited to %d more calls after the warm-up", got)
+		if got := leaseAll(f); got != 50 {
+			t.Errorf("%d more calls after the warm-up, want 50", got)
+		}
+		if f.IsWarmingUp() {
+			t.Error("IsWarmingUp() after 2 s = true, want false")
 		}
 	})
 }
@@ -51,7 +57,7 @@ func TestAsyncCallsDoNotCountTowardsWarmupLimit(t *testing.T) {
 		for i := range 15 {
 			delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery)
 			if !ok {
-				t.Fatal("the warm-up limit was applied to a delivery")
+				t.Fatalf("delivery %d got no lease, want it exempt from the warm-up limit", i)
 			}
 			if i < 3 {
 				delivery.End()
