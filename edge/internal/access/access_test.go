@@ -47,15 +47,18 @@ func TestInternalCallerByAddress(t *testing.T) {
 		{"IPv6 zone is removed", "[fe80::1%eth0]:1", nil, false, "fe80::1"},
 	} {
 		caller := rules.Identify(access.Request{PeerAddr: access.ParsePeer(c.peer), ForwardedFor: c.forwardedFor, Host: "e"})
-		if got := caller.IsInternal(); got != c.internal || caller.Addr.String() != c.wantAddr {
-			t.Errorf("%s: internal %v as %v, want %v as %s", c.name, got, caller.Addr, c.internal, c.wantAddr)
+		if got := caller.IsInternal(); got != c.internal {
+			t.Errorf("%s: IsInternal() = %t, want %t", c.name, got, c.internal)
+		}
+		if caller.Addr.String() != c.wantAddr {
+			t.Errorf("%s: Addr = %v, want %s", c.name, caller.Addr, c.wantAddr)
 		}
 	}
 	if (access.Rules{}).Identify(access.Request{
 		PeerAddr:     access.ParsePeer("127.0.0.1:1"),
 		ForwardedFor: []string{"10.0.0.1"},
 	}).IsInternal() {
-		t.Error("loopback is internal without being configured")
+		t.Error("IsInternal() of loopback without any configuration = true, want false")
 	}
 }
 
@@ -180,29 +183,38 @@ func FuzzCaller(f *testing.F) {
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
 	}
 	f.Fuzz(func(t *testing.T, firstLine, secondLine string) {
+		checkExternal := func(who string, caller access.Caller, wantAddr string) {
+			t.Helper()
+			if caller.IsInternal() {
+				t.Errorf("%q, %q: IsInternal() %s = true, want false", firstLine, secondLine, who)
+			}
+			if caller.Addr.String() != wantAddr {
+				t.Errorf("%q, %q: Addr %s = %v, want %s", firstLine, secondLine, who, caller.Addr, wantAddr)
+			}
+		}
 		direct := rules.Identify(access.Request{
 			PeerAddr:     access.ParsePeer("203.0.113.5:1"),
 			ForwardedFor: []string{firstLine, secondLine},
 		})
-		if direct.ViaTrustedProxy || direct.IsInternal() || direct.Addr.String() != "203.0.113.5" {
-			t.Errorf("%q, %q: direct caller: %+v", firstLine, secondLine, direct)
+		if direct.ViaTrustedProxy {
+			t.Errorf("%q, %q: ViaTrustedProxy of a direct caller = true, want false", firstLine, secondLine)
 		}
+		checkExternal("of a direct caller", direct, "203.0.113.5")
 		// The proxy appends its peer's address to the header that it received.
 		proxied := rules.Identify(access.Request{
 			PeerAddr:     access.ParsePeer("192.0.2.1:1"),
 			ForwardedFor: []string{firstLine, secondLine + ", 203.0.113.6"},
 		})
-		if !proxied.ViaTrustedProxy || proxied.IsInternal() || proxied.Addr.String() != "203.0.113.6" {
-			t.Errorf("%q, %q: behind one proxy: %+v", firstLine, secondLine, proxied)
+		if !proxied.ViaTrustedProxy {
+			t.Errorf("%q, %q: ViaTrustedProxy behind one proxy = false, want true", firstLine, secondLine)
 		}
+		checkExternal("behind one proxy", proxied, "203.0.113.6")
 		// Two proxies: the external caller connects to the first, which connects to the second.
 		chain := rules.Identify(access.Request{
 			PeerAddr:     access.ParsePeer("192.0.2.1:1"),
 			ForwardedFor: []string{firstLine, secondLine + ",203.0.113.6,192.0.2.3"},
 		})
-		if chain.IsInternal() || chain.Addr.String() != "203.0.113.6" {
-			t.Errorf("%q, %q: behind two proxies: %+v", firstLine, secondLine, chain)
-		}
+		checkExternal("behind two proxies", chain, "203.0.113.6")
 	})
 }
 

@@ -79,6 +79,6 @@ func TestCORSHeadersDoNotRevealPrivateFunction(t *testing.T) {
 	whileMissing := preflight()
 	e.apply(&wire.FunctionRecord{Name: "secret"}, "DefaultVisibility: Private", "CorsAllowOrigin: none")
 	if got := preflight(); got != whileMissing {
-		t.Errorf("status %d, but %d for a function that does not exist", got, whileMissing)
+		t.Errorf("preflight status of a private function = %d, want %d as for one that does not exist", got, whileMissing)
 	}
 }

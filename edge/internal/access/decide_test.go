@@ -13,7 +13,7 @@ func TestUnknownActionsAreDeniedToEveryone(t *testing.T) {
 		access.Caller{}, access.Keys{IsOperator: true}, access.Settings{OperatorRoutesOnPublic: true}, nil)
 	for _, action := range []access.Action{0, 255} {
 		if operator.May(action) {
-			t.Errorf("action %d is allowed", action)
+			t.Errorf("May(%d) = true, want false for an unknown action", action)
 		}
 	}
 }
@@ -23,7 +23,7 @@ func TestEveryRouteNamesAnAction(t *testing.T) {
 	for family := range route.Home + 1 {
 		for _, method := range family.Methods() {
 			if r := (route.Route{Family: family}); r.Action(method) == 0 {
-				t.Errorf("%s %s has no action", method, family.PathTemplate())
+				t.Errorf("%s %s has no action, want one for every route", method, family.PathTemplate())
 			}
 		}
 	}
@@ -34,8 +34,8 @@ func TestDecidingACallDoesNotAllocate(t *testing.T) {
 	shop, _ := e.Functions.Get("shop")
 	allocations := testing.AllocsPerRun(100, func() {
 		p := access.NewPrincipal(access.Caller{}, access.Keys{}, access.Settings{}, e.Functions)
-		if access.Decide(&p, access.Call, access.Resource{Function: shop, Path: "/x"}) != access.Allow {
-			t.Error("a public call is denied")
+		if got := access.Decide(&p, access.Call, access.Resource{Function: shop, Path: "/x"}); got != access.Allow {
+			t.Errorf("Decide() for a public call = %v, want %v", got, access.Allow)
 		}
 	})
 	if allocations != 0 {
@@ -48,7 +48,7 @@ func TestListOfJobsRevealsNoRunsWithoutKey(t *testing.T) {
 	for _, keys := range []access.Keys{{}, {Holder: "ci"}, {IsOperator: true}} {
 		p := access.NewPrincipal(access.Caller{}, keys, access.Settings{HasKeys: true}, nil)
 		if got, want := p.May(access.SeeRunResults), keys != (access.Keys{}); got != want {
-			t.Errorf("with %+v: %v, want %v", keys, got, want)
+			t.Errorf("May(SeeRunResults) with %+v = %t, want %t", keys, got, want)
 		}
 	}
 }

@@ -33,8 +33,12 @@ func TestScopesOfOrderingKeys(t *testing.T) {
 	} {
 		first, _ := scope[0].OrderingKey("k")
 		for _, p := range scope {
-			if hash, _ := p.OrderingKey("k"); seen[hash] || hash != first {
-				t.Errorf("scope %d has the keys %x and %x", i, first, hash)
+			hash, _ := p.OrderingKey("k")
+			if seen[hash] {
+				t.Errorf("scope %d: OrderingKey() = %x, want a nonzero key that no earlier scope has", i, hash)
+			}
+			if hash != first {
+				t.Errorf("scope %d: OrderingKey() = %x, want %x as for the scope's first caller", i, hash, first)
 			}
 		}
 		seen[first] = true

@@ -51,8 +51,8 @@ func TestProxiesTrustedByName(t *testing.T) {
 		for _, kind := range []string{"public", "internal", "port"} {
 			request := newRequest(http.MethodGet, "/function/vault/x", []string{c.header})
 			status, _ := e.send(entrance{kind, "vault"}, caller{host: c.peer}, request)
-			if (status == http.StatusOK) != c.isInternal {
-				t.Errorf("%s: status %d via %s", name, status, kind)
+			if got := status == http.StatusOK; got != c.isInternal {
+				t.Errorf("%s: private call via %s is allowed = %t (status %d), want %t", name, kind, got, status, c.isInternal)
 			}
 		}
 	}
@@ -63,9 +63,9 @@ func TestNamedProxyOutsideOfRequests(t *testing.T) {
 	addr := addressesOf(internalHost)[0]
 	rules := access.Rules{InternalNetworks: networksOf(internalHost), NamedProxies: resolvedTo{internalHost, externalHost}}
 	if client := rules.TCPPrincipal(addr, nil); client.May(access.Connect) {
-		t.Error("a named proxy is internal on a TCP port")
+		t.Error("May(Connect) of a named proxy on a TCP port = true, want false")
 	}
 	if !rules.IsSharedAddress(addressesOf(externalHost)[0]) {
-		t.Error("a named proxy has the connection limit of one caller")
+		t.Error("IsSharedAddress() of a named proxy = false, want it exempt from one caller's connection limit")
 	}
 }

@@ -75,8 +75,11 @@ func (c firstRequest) check(t *testing.T, others ...*wire.FunctionRecord) {
 		startedAt := time.Now()
 		method, target, _ := strings.Cut(c.request, " ")
 		got := e.outcome(row{}, entrance{kind: "public"}, caller{host: jobHost}, method, target)
-		if waited := time.Since(startedAt); got != c.want || waited != c.wantWait {
-			t.Errorf("%s: %s after %v, want %s after %v", c.request, got, waited, c.want, c.wantWait)
+		if waited := time.Since(startedAt); waited != c.wantWait {
+			t.Errorf("%s waited %v, want %v", c.request, waited, c.wantWait)
+		}
+		if got != c.want {
+			t.Errorf("outcome of %s = %s, want %s", c.request, got, c.want)
 		}
 	})
 }
