@@ -293,7 +293,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity},
 		Held:     listAttempts(d.heldAttempts, d.expectedFirstAttempts),
 		// The argument true includes unchanged functions, because the leader may be new.
-		Slots: &wire.SlotReport{Functions: d.opts.Replicas.SlotReport(true)},
+		Slots: &wire.SlotReport{Functions: d.opts.Replicas.TakeSlotReport(true)},
 	}}}
 }
 
@@ -416,7 +416,7 @@ func (d *Deliverer) appendUnsentResultsLocked(messages []*wire.DeliverUp, now ti
 // 19), or nil if there is nothing to report. It covers only changes, unless includeUnchanged is set.
 func (d *Deliverer) slotReport(c *connection, includeUnchanged bool) *wire.DeliverUp {
 	appliedVersion := c.slotsVersion.Load() // read before the slots, so that they reflect at least this version
-	functions := d.opts.Replicas.SlotReport(includeUnchanged)
+	functions := d.opts.Replicas.TakeSlotReport(includeUnchanged)
 	if len(functions) == 0 {
 		return nil
 	}

@@ -31,7 +31,7 @@ type Set struct {
 	// OnAvailable is called, without locks held, when a function may be able to take another call, so that
 	// pending requests can try again. Set it before the first Apply.
 	OnAvailable func(*Function) `json:"Woken"`
-	// OnSlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
+	// OnSlotsChanged is called, outside locks, when TakeSlotReport has something new. Set it before the first Apply.
 	OnSlotsChanged func() `json:"SlotsChanged"`
 	// OnDeparted, if not nil, is called when a replica with open calls is removed or stops being ready. The port is 0 if
 	// the replica has the address to itself. It must not block. Set it before the first Apply.

@@ -124,12 +124,12 @@ func (s *Set) markSlotsChanged(name string) {
 	}
 }
 
-// SlotReport returns the slots that this edge holds and wants, for the functions where that has changed or,
+// TakeSlotReport returns the slots that this edge holds and wants, for the functions where that has changed or,
 // if isFullReport is set, for all. It returns nil if there is nothing to report.
 //
 // The report is sent together with the version of the last wire.SlotOrder (the queue's assignment of slots)
-// that was applied. Read that version before calling SlotReport, so that the report is at least as new.
-func (s *Set) SlotReport(isFullReport bool) []*wire.FunctionSlots {
+// that was applied. Read that version before calling TakeSlotReport, so that the report is at least as new.
+func (s *Set) TakeSlotReport(isFullReport bool) []*wire.FunctionSlots {
 	s.slotReports.mu.Lock()
 	defer s.slotReports.mu.Unlock()
 	names := s.slotReports.changedFunctions

@@ -55,11 +55,11 @@ func (s *slotFixture) grantSlots(function, replica string, granted uint32) {
 	s.ApplySlotAssignment(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{grant}})
 }
 
-// formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
+// formatReport formats TakeSlotReport as each function's name followed by replica=held/wanted for each pool. The
 // function-wide pool has an empty replica name.
 func (s *slotFixture) formatReport(isFullReport bool) string {
 	var text []string
-	for _, f := range s.SlotReport(isFullReport) {
+	for _, f := range s.TakeSlotReport(isFullReport) {
 		text = append(text, f.GetFunction())
 		for _, p := range f.GetPools() {
 			text = append(text, fmt.Sprintf("%s=%d/%d", p.GetReplica(), p.GetHeld(), p.GetWanted()))

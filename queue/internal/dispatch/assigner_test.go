@@ -151,7 +151,7 @@ func TestFinishAndNextGrantShareBatch(t *testing.T) {
 	fx.acceptCall("f")
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 200)
-	b := fx.assigner.nextBatch(fx.now)
+	b := fx.assigner.takeBatch(fx.now)
 	if len(b.finishedAttempts) != 1 {
 		t.Fatalf("the batch finishes %d attempts, want 1", len(b.finishedAttempts))
 	}
@@ -281,7 +281,7 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	fx.setFunction("f", 2, 2, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
 	a, b := fx.acceptCall("f"), fx.acceptCall("f")
-	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now)) // the failed batch held the two grants
+	fx.assigner.onBatchFailed(fx.assigner.takeBatch(fx.now)) // the failed batch held the two grants
 	fx.wantSlotsReleased("f", edge)
 	if n := len(fx.assigner.pendingGrants); n != 0 {
 		t.Fatalf("%d grants are pending after their batch failed, want 0", n)
@@ -296,7 +296,7 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	}
 	fx.respond(edge, grants[0], 200)
 	fx.respond(edge, grants[1], 200)
-	unacknowledged := fx.assigner.nextBatch(fx.now)
+	unacknowledged := fx.assigner.takeBatch(fx.now)
 	fx.commit(unacknowledged.commands...) // committed, but the proposer never learns of it
 	fx.assigner.onBatchFailed(unacknowledged)
 	fx.proposeUntilIdle()

@@ -28,9 +28,9 @@ type batch struct {
 	grants      []*pendingGrant
 }
 
-// nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
+// takeBatch collects the commands of the next proposal. It returns a batch without commands if there is
 // nothing to propose.
-func (a *assigner) nextBatch(now time.Time) batch {
+func (a *assigner) takeBatch(now time.Time) batch {
 	var b batch
 	n := min(len(a.attemptsToFinish), maxBatchCommands)
 	for _, att := range a.attemptsToFinish[:n] {

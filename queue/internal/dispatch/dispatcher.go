@@ -280,7 +280,7 @@ func (d *Dispatcher) wakeReporters() {
 func (d *Dispatcher) tickAndCollectBatch(a *assigner) (b batch, nextTickAt time.Time) {
 	d.withAssigner(a, func(now time.Time) {
 		a.tick(now)
-		b, nextTickAt = a.nextBatch(now), a.nextTickTime()
+		b, nextTickAt = a.takeBatch(now), a.nextTickTime()
 	})
 	return b, nextTickAt
 }

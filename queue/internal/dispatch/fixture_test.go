@@ -63,7 +63,7 @@ func (fx *fixture) syncTable() {
 // callBack sends the callback for the call of an attempt.
 func (fx *fixture) callBack(att *attempt, success bool) {
 	report := CallbackReport(att.ID, att.Function, success)
-	if command, _ := fx.assigner.commandForReport(fx.machine, report, true, fx.now); command != nil {
+	if command, _ := fx.assigner.prepareReport(fx.machine, report, true, fx.now); command != nil {
 		fx.commit(command)
 	}
 }
@@ -128,7 +128,7 @@ func (fx *fixture) proposeUntilIdle() {
 	fx.t.Helper()
 	for range 1000 {
 		fx.assigner.tick(fx.now)
-		b := fx.assigner.nextBatch(fx.now)
+		b := fx.assigner.takeBatch(fx.now)
 		if len(b.commands) == 0 {
 			return
 		}

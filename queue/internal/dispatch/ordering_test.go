@@ -65,7 +65,7 @@ func TestRedriveOvertakesGrantThatIsBeingProposed(t *testing.T) {
 	fx.orderingKey = 1
 	ids := []raftcmd.ID{fx.acceptCall("f"), fx.acceptCall("f")}
 	fx.commit(raftcmd.Expire{ID: ids[0]})
-	b := fx.assigner.nextBatch(fx.now)
+	b := fx.assigner.takeBatch(fx.now)
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: ids[0]}})
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 	for i, id := range ids {

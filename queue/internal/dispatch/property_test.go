@@ -112,7 +112,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 					fx.callBack(sentAttempt, random.IntN(2) == 0)
 				}
 			case 9:
-				b := fx.assigner.nextBatch(fx.now)
+				b := fx.assigner.takeBatch(fx.now)
 				switch random.IntN(3) {
 				case 0:
 					fx.assigner.onBatchFailed(b)

@@ -10,16 +10,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// CommandForReport returns the command that records r, or nil if r needs none. A success completes the call even if
+// PrepareReport returns the command that records r, or nil if r needs none. A success completes the call even if
 // that waits for a retry. A failure ends the attempt in progress.
-func (d *Dispatcher) CommandForReport(r Report) (command raftcmd.Command, err error) {
+func (d *Dispatcher) PrepareReport(r Report) (command raftcmd.Command, err error) {
 	err = ErrNotLeading
 	canMarkSucceeded := d.config.Raft.KindVersion(worker.Kind.Name) > 0
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if d.assigner != nil {
-			command, err = d.assigner.commandForReport(m, r, canMarkSucceeded, time.Now())
+			command, err = d.assigner.prepareReport(m, r, canMarkSucceeded, time.Now())
 		}
 	})
 	return command, err
@@ -32,7 +32,7 @@ func (d *Dispatcher) recordLateResponse(ctx context.Context, result *wire.TryRes
 	if call.State != fsm.Delayed || call.RetainResponse { // only an attempt in progress can store its response
 		return
 	}
-	command, _ := d.CommandForReport(Report{ID: call.ID, Function: call.Function, Status: result.GetStatus()})
+	command, _ := d.PrepareReport(Report{ID: call.ID, Function: call.Function, Status: result.GetStatus()})
 	if _, isSuccess := command.(raftcmd.KindCommand); !isSuccess {
 		return
 	}

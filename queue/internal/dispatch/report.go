@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Errors of Dispatcher.CommandForReport.
+// Errors of Dispatcher.PrepareReport.
 var (
 	ErrNoAttempt = errors.New("this call of this function has no attempt in progress")
 	ErrNoTable   = errors.New("the queue has not received the function table yet: check that a scaler is running")
@@ -38,9 +38,9 @@ func CallbackReport(id raftcmd.ID, function string, success bool) Report {
 	return r
 }
 
-// commandForReport implements Dispatcher.CommandForReport. canMarkSucceeded says whether every node knows the command
+// prepareReport implements Dispatcher.PrepareReport. canMarkSucceeded says whether every node knows the command
 // of that name.
-func (a *assigner) commandForReport(
+func (a *assigner) prepareReport(
 	m *fsm.Machine, r Report, canMarkSucceeded bool, now time.Time,
 ) (raftcmd.Command, error) {
 	call, exists := m.Call(r.ID)

@@ -60,11 +60,11 @@ func TestSuccessCountsIfTimeoutIsCommittedFirst(t *testing.T) {
 	fx.respond(edge, fx.wantGrants(edge, 1, 0)[0], 202)
 	fx.proposeUntilIdle()
 	report := CallbackReport(ids[0], "f", true)
-	command, _ := fx.assigner.commandForReport(fx.machine, report, false, fx.now)
+	command, _ := fx.assigner.prepareReport(fx.machine, report, false, fx.now)
 	if _, ok := command.(raftcmd.Finish); !ok {
 		t.Errorf("command for older nodes is a %T, want raftcmd.Finish", command)
 	}
-	command, _ = fx.assigner.commandForReport(fx.machine, report, true, fx.now)
+	command, _ = fx.assigner.prepareReport(fx.machine, report, true, fx.now)
 	fx.advanceClock(30*time.Second, edge)
 	fx.commit(command)
 	if c := fx.getCall(ids[0]); c.State != fsm.Succeeded {

@@ -88,10 +88,10 @@ func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	fx.putPart(1, edge, 0)
 	fx.now = fx.now.Add(time.Minute)
 	edge.lastSeenAt = fx.now
-	// The assigner is the leader's scheduler. Its tick finds the idle upload, and nextBatch returns the
+	// The assigner is the leader's scheduler. Its tick finds the idle upload, and takeBatch returns the
 	// commands that it wants to propose.
 	fx.assigner.tick(fx.now)
-	b := fx.assigner.nextBatch(fx.now)
+	b := fx.assigner.takeBatch(fx.now)
 	if len(b.uploadDrops) != 1 {
 		t.Fatalf("the batch drops %d uploads, want 1", len(b.uploadDrops))
 	}
@@ -110,7 +110,7 @@ func TestFailedUploadDropIsRetried(t *testing.T) {
 	fx.now = fx.now.Add(time.Minute)
 	edge.lastSeenAt = fx.now
 	fx.assigner.tick(fx.now)
-	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now))
+	fx.assigner.onBatchFailed(fx.assigner.takeBatch(fx.now))
 	fx.proposeUntilIdle()
 	fx.wantUploads(0)
 }

@@ -366,7 +366,7 @@ func (p *peerCoordinator) requestStatus(m Member, ownStatus admission.Status) (p
 
 func (p *peerCoordinator) pollPeerOnce(name string) error {
 	ownStatus := p.ownStatus()
-	if p.pollFilter.canSkip(p.node.config.Name, name, time.Now(), ownStatus) {
+	if p.pollFilter.trySkip(p.node.config.Name, name, time.Now(), ownStatus) {
 		return nil
 	}
 	sentAt := p.node.config.Clock()

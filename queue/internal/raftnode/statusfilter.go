@@ -68,8 +68,8 @@ func (f *statusPollFilter) requireNextPoll(peer string) {
 	delete(f.lastExchange, peer)
 }
 
-// canSkip reports whether this node, whose status is own, can skip polling peer now.
-func (f *statusPollFilter) canSkip(ownName, peer string, now time.Time, own admission.Status) bool {
+// trySkip reports whether this node, whose status is own, can skip polling peer now. If not, it forgets the last poll.
+func (f *statusPollFilter) trySkip(ownName, peer string, now time.Time, own admission.Status) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	interval := idleReversePollInterval
@@ -77,7 +77,7 @@ func (f *statusPollFilter) canSkip(ownName, peer string, now time.Time, own admi
 		interval = idlePollInterval
 	}
 	previous, admittedState := f.lastExchange[peer], admission.Admitted.String()
-	// canSkip is called once per statusInterval. Without the margin of half a statusInterval, a call that
+	// trySkip is called once per statusInterval. Without the margin of half a statusInterval, a call that
 	// comes slightly early would put off a due poll until the next call.
 	if previous.own == summarizeStatus(own) && own.State == admittedState && previous.remote.state == admittedState &&
 		now.Sub(previous.polledAt) < interval-statusInterval/2 {

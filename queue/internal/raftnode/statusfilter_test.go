@@ -37,7 +37,7 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 		now := time.Unix(1000, 0)
 		own := status{State: admission.Admitted.String()}
 		remote := own
-		if filter.canSkip(tc.ownName, "m", now, own) {
+		if filter.trySkip(tc.ownName, "m", now, own) {
 			t.Fatal("the first poll was skipped")
 		}
 		filter.recordResponse("m", now, own, remote)
@@ -46,8 +46,8 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 		// The peer's own poll delivers its new status.
 		filter.recordRequest("m", remote)
 		for range 2 { // no response is recorded in between, so a poll that was due must still be due
-			if got := filter.canSkip(tc.ownName, "m", now.Add(tc.elapsed), own); got != tc.wantSkip {
-				t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
+			if got := filter.trySkip(tc.ownName, "m", now.Add(tc.elapsed), own); got != tc.wantSkip {
+				t.Errorf("%s: trySkip = %v, want %v", name, got, tc.wantSkip)
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func TestStatusPollIsNeverSkippedBeforeAdmission(t *testing.T) {
 		var filter statusPollFilter
 		now := time.Unix(1000, 0)
 		filter.recordResponse("m", now, pair[0], pair[1])
-		if filter.canSkip("z", "m", now, pair[0]) {
+		if filter.trySkip("z", "m", now, pair[0]) {
 			t.Errorf("a node in state %s skipped polling a node in state %s", pair[0].State, pair[1].State)
 		}
 	}

@@ -113,9 +113,9 @@ type Dispatcher interface {
 	// Heartbeat renews a session, and reports whether it is still live. incarnation is the ID of the
 	// session's process.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
-	// CommandForReport returns the command, if any, that records a function's callback or a worker's result. It may
+	// PrepareReport returns the command, if any, that records a function's callback or a worker's result. It may
 	// also fail with dispatch.ErrNoAttempt or dispatch.ErrNoTable.
-	CommandForReport(r dispatch.Report) (raftcmd.Command, error)
+	PrepareReport(r dispatch.Report) (raftcmd.Command, error)
 	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
 	// replica counts.
 	Demand() (*wire.DemandReport, error)

@@ -417,7 +417,7 @@ func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex
 	}
 	decide := func() (raftcmd.Command, error) {
 		storedName := su.server.resolveStoredName(c.GetFunction())
-		return su.server.config.Dispatcher.CommandForReport(dispatch.CallbackReport(id, storedName, c.GetSuccess()))
+		return su.server.config.Dispatcher.PrepareReport(dispatch.CallbackReport(id, storedName, c.GetSuccess()))
 	}
 	command, err := decide()
 	if errors.Is(err, dispatch.ErrNoAttempt) {

@@ -231,7 +231,7 @@ func (s *Server) EndWorkerCall(
 		return nil, s.toRPCError(err)
 	}
 	report := dispatch.Report{ID: id, Function: result.GetFunction(), Status: result.GetStatus()}
-	command, err := s.config.Dispatcher.CommandForReport(report)
+	command, err := s.config.Dispatcher.PrepareReport(report)
 	switch {
 	case errors.Is(err, dispatch.ErrNotLeading):
 		return nil, s.NotLeader()

@@ -62,7 +62,7 @@ func (p *guardedPipeline) AppendEntries(
 		if err := p.transport.gate.CheckOutgoing(p.follower); err != nil {
 			return nil, err
 		}
-		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
+		if !p.repeats.trySkip(time.Now(), req, p.followerContact(req.Term)) {
 			return p.AppendPipeline.AppendEntries(req, resp)
 		}
 		if !p.staysIdleUntilNextTick(req) {

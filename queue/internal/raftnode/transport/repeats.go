@@ -32,12 +32,12 @@ type followerContact struct {
 	electionTimeout time.Duration // heartbeats are at most a quarter of this apart
 }
 
-// canSkip reports whether req can be dropped. If not, it records req as sent.
+// trySkip reports whether req can be dropped. If not, it records req as sent.
 //
 // An acknowledged repeat renews the leader's lease just as a heartbeat does, so repeats are sent while
 // heartbeats are late (nothing confirmed for a third of electionTimeout). A repeat is also sent after a
 // failed heartbeat: the follower may have restarted, and only sending reveals a broken pipeline.
-func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, contact followerContact) bool {
+func (r *repeatFilter) trySkip(now time.Time, req *raft.AppendEntriesRequest, contact followerContact) bool {
 	if len(req.Entries) > 0 {
 		*r = repeatFilter{}
 		return false

@@ -40,7 +40,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	} {
 		var r repeatFilter
 		now := time.Unix(1000, 0)
-		if r.canSkip(now, &first, followerContact{confirmedAt: now, electionTimeout: testElectionTimeout}) {
+		if r.trySkip(now, &first, followerContact{confirmedAt: now, electionTimeout: testElectionTimeout}) {
 			t.Fatal("the first request of a pipeline was skipped")
 		}
 		second := first
@@ -53,8 +53,8 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 			failedRequests:  tc.failures,
 			electionTimeout: testElectionTimeout,
 		}
-		if got := r.canSkip(now, &second, c); got != tc.wantSkip {
-			t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
+		if got := r.trySkip(now, &second, c); got != tc.wantSkip {
+			t.Errorf("%s: trySkip = %v, want %v", name, got, tc.wantSkip)
 		}
 	}
 }
