@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Logs holds the options of Edge.Logs: whose output to show, and how much of it.
@@ -127,17 +127,13 @@ For a function with such a name, write function/NAME.`
 	return c
 }
 
-// componentNamePattern matches the names of SlimFaas' own programs. In a local stack each process also has a number,
-// as a queue node has on Kubernetes.
-var componentNamePattern = regexp.MustCompile(`^((edge|queue|scaler)(-[0-9]+)?|slimfaas-queue-[0-9]+)$`)
-
 // printLog prints the log that the arguments NAME [RUN] select. The platform supplies those that no edge serves.
 func (cs commandSet) printLog(c *cobra.Command, args []string, opts Logs) error {
 	options, err := logquery.Parse(opts.query(), time.Now())
 	if err != nil {
 		return err
 	}
-	if cs.platform != nil && componentNamePattern.MatchString(args[0]) {
+	if cs.platform != nil && wire.IsComponentName(args[0]) {
 		return cs.platform.CopyLogs(c, KindComponent, args[0], options)
 	}
 	switch {

@@ -16,8 +16,11 @@ type Suggester struct {
 	AmbiguousNames []string
 }
 
-// componentNamePattern matches the names by which `logs` means SlimFaas's own programs.
-var componentNamePattern = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
+var componentNamePattern = regexp.MustCompile(`^((edge|queue|scaler)(-[0-9]+)?|slimfaas-queue-[0-9]+)$`)
+
+// IsComponentName reports whether `logs` takes name to mean one of SlimFaas's own programs. In a local stack each
+// process also has a number, as a queue node has on Kubernetes.
+func IsComponentName(name string) bool { return componentNamePattern.MatchString(name) }
 
 // Command returns a command in backquotes, such as `slimfaas calls rm api.slimfaas --all`.
 func (s Suggester) Command(verb, name string, args ...string) string {
@@ -27,7 +30,7 @@ func (s Suggester) Command(verb, name string, args ...string) string {
 // Line is like Command, without the backquotes. name may be empty.
 func (s Suggester) Line(verb, name string, args ...string) string {
 	words := []string{cmp.Or(s.Program, "slimfaas"), verb}
-	if verb == "logs" && componentNamePattern.MatchString(name) {
+	if verb == "logs" && IsComponentName(name) {
 		name = "function/" + name
 	}
 	if name != "" {

@@ -8,6 +8,7 @@ func TestSuggesterQualifiesOnlyAmbiguousNames(t *testing.T) {
 		{s.Command("calls rm", "api", "--all"), "`slimfaas calls rm api.slimfaas --all`"},
 		{s.Line("logs", "job/api"), "slimfaas logs job/api.slimfaas"},
 		{s.Line("logs", "queue"), "slimfaas logs function/queue"},
+		{s.Line("logs", "slimfaas-queue-0"), "slimfaas logs function/slimfaas-queue-0"},
 		{s.Command("logs", "", "queue"), "`slimfaas logs queue`"},
 		{s.Line("logs", "api-2"), "slimfaas logs api-2"},
 		{s.Line("logs", "api.slimfaas"), "slimfaas logs api.slimfaas"},
