@@ -87,7 +87,8 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 	if command, ok := p.Commands[name]; ok {
 		return p.reportError(command(ctx, args, t), t)
 	}
-	if WantsHelp(args) && slices.Contains([]string{"run", "health", "version", "config-doc", "surface"}, name) {
+	builtIn := []string{"run", "health", "version", "config-doc", "setting-names", "surface"}
+	if WantsHelp(args) && slices.Contains(builtIn, name) {
 		name = "help"
 	}
 	switch name {
@@ -103,6 +104,12 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		fmt.Fprint(t.Err, obs.CommitNote())
 	case "config-doc":
 		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(allSettings[C])))
+	case "setting-names": // hidden; the local supervisor reads it
+		names, err := settings.Names(p.Prefix(), new(allSettings[C]))
+		if err != nil {
+			return p.reportError(err, t)
+		}
+		fmt.Fprintln(t.Out, strings.Join(names, "\n"))
 	case "help", "--help", "-help", "-h":
 		fmt.Fprint(t.Out, p.Usage)
 	case "surface":

@@ -63,6 +63,7 @@ func TestExitStatusAndOutputOfCommands(t *testing.T) {
 		{"health", "", program.ExitError, "", "127.0.0.1:1"},
 		{"version", "", program.ExitOK, "mill ", ""},
 		{"config-doc", "", program.ExitOK, "`MILL_NEEDS`", ""},
+		{"setting-names", "", program.ExitOK, "\nMILL_NEEDS\n", ""},
 		{"--help", "", program.ExitOK, "usage: mill", ""},
 		{"health --help", "", program.ExitOK, "usage: mill", ""},
 		{"run -h", "", program.ExitOK, "usage: mill", ""},

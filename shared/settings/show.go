@@ -72,6 +72,20 @@ func formatValue(v reflect.Value) string {
 	return s
 }
 
+// Names returns the names of the configuration's variables, including their aliases.
+func Names(prefix string, cfg any) ([]string, error) {
+	groups, err := collectGroups(prefix, addressableStruct(cfg))
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, f := range fieldsInOrder(groups) {
+		names = append(names, f.name)
+		names = append(names, f.aliases...)
+	}
+	return names, nil
+}
+
 // Markdown renders the configuration as a table, one row per variable, for docs/configuration.md.
 func Markdown(prefix string, cfg any) string {
 	groups, err := collectGroups(prefix, addressableStruct(cfg))

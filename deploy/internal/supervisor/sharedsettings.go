@@ -1,7 +1,6 @@
 package supervisor
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"net"
@@ -144,33 +143,46 @@ func isAddress(text string) bool {
 	return err == nil
 }
 
-// isSetting reports whether a program documents the variable as a setting. If it cannot be asked, the result is true.
+// isSetting reports whether the variable is one of a program's settings. If it cannot be asked, the result is true.
 func (s *stack) isSetting(program, name string) bool {
 	if strings.HasPrefix(name, "OTEL_") { // the OpenTelemetry library reads these
 		return true
 	}
-	s.settingsDocsMu.Lock()
-	defer s.settingsDocsMu.Unlock()
-	if s.settingsDocs[program] == nil {
-		const maxDocBytes = 1 << 20
-		p, err := s.processManager.Start(process.Spec{
-			Name:            program + "-config-doc",
-			Path:            s.plan.programs[program],
-			Argv:            []string{program, "config-doc"},
-			Dir:             s.plan.stateDir.dir,
-			OutputTailBytes: maxDocBytes,
-			NoLog:           true,
-		})
-		if err != nil {
-			return true
-		}
-		timeout := time.AfterFunc(edgeSyncTimeout, func() { p.Stop(nil) })
-		defer timeout.Stop()
-		<-p.Done()
-		if p.Failed() {
-			return true
-		}
-		s.settingsDocs[program] = p.WaitOutputTail()
+	names := s.loadSettingNames(program)
+	return names == nil || slices.Contains(names, name)
+}
+
+// loadSettingNames asks a program for the names of its settings, and caches them. It returns nil if that fails.
+func (s *stack) loadSettingNames(program string) []string {
+	s.settingNamesMu.Lock()
+	defer s.settingNamesMu.Unlock()
+	if names := s.settingNames[program]; names != nil {
+		return names
 	}
-	return bytes.Contains(s.settingsDocs[program], []byte("`"+name+"`"))
+	if list, ok := s.runSubcommand(program, "setting-names"); ok {
+		s.settingNames[program] = strings.Fields(list)
+	} else if doc, ok := s.runSubcommand(program, "config-doc"); ok {
+		s.settingNames[program] = legacySettingNames(doc)
+	}
+	return s.settingNames[program]
+}
+
+// runSubcommand returns the output of a program's subcommand, and whether it has succeeded.
+func (s *stack) runSubcommand(program, subcommand string) (output string, ok bool) {
+	const maxOutputBytes = 1 << 20
+	p, err := s.processManager.Start(process.Spec{
+		Name:            program + "-" + subcommand,
+		Path:            s.plan.programs[program],
+		Argv:            []string{program, subcommand},
+		Dir:             s.plan.stateDir.dir,
+		OutputTailBytes: maxOutputBytes,
+		NoLog:           true,
+	})
+	if err != nil {
+		return "", false
+	}
+	timeout := time.AfterFunc(edgeSyncTimeout, func() { p.Stop(nil) })
+	defer timeout.Stop()
+	<-p.Done()
+	return string(p.WaitOutputTail()), !p.Failed()
 }

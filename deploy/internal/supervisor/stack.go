@@ -290,8 +290,8 @@ type stack struct {
 	portUsers    map[int]portUser // guarded by edgePortsMu
 	projectPorts projectPorts
 
-	settingsDocsMu sync.Mutex
-	settingsDocs   map[string][]byte // the output of config-doc, by program
+	settingNamesMu sync.Mutex
+	settingNames   map[string][]string // by program
 
 	mu       sync.Mutex // guards stopping and projects, and guards processes while the stack runs
 	stopping bool
@@ -331,7 +331,7 @@ func newStack(
 		projects:      map[string]*project{},
 		projectPorts:  projectPorts{byDir: map[string]int{}},
 		portUsers:     map[int]portUser{},
-		settingsDocs:  map[string][]byte{},
+		settingNames:  map[string][]string{},
 	}
 	functions := m.Functions
 	if o.DockerDriverDir == "" {
