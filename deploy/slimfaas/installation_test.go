@@ -273,6 +273,9 @@ func TestRemediesIncludeTheNamespace(t *testing.T) {
 			fmt.Fprintf(w, `{"Function": "api", "NotReady": ["crashed"], "Warnings": [%q],
 				"WhatWouldChangeIt": "stays at 0 replicas until you run: slimfaas resume api"}`, remedy)
 		default:
+			if got, want := r.FormValue("program"), "slimfaas -n team"; r.Form.Has("troubles") && got != want {
+				t.Errorf("program in %s = %q, want %q", r.URL, got, want)
+			}
 			fmt.Fprintf(w, `{"Checks": [{"Name": "health", "Troubles": [{"Text": "Broken.", "Do": %q}]}]}`, remedy)
 		}
 	}))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -77,8 +76,11 @@ one about a stream that nobody reads, is not a problem.`,
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			path := doctorPath
-			if cs.program != "slimfaas" && !*asJSON {
-				path += "&program=" + url.QueryEscape(cs.program)
+			switch {
+			case e.hasSelection():
+				path += programParameter(e.Suggest.Program)
+			case cs.program != "slimfaas" && !*asJSON:
+				path += programParameter(cs.program)
 			}
 			var response doctorResponse
 			if err := e.DoJSON(ctx, http.MethodGet, path, nil, &response); err != nil {

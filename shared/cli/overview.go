@@ -75,7 +75,11 @@ func (f *listedFunction) UnmarshalJSON(text []byte) error {
 // functions is empty if there is no such function.
 func (e *Edge) fetchOverview(ctx context.Context, name string) (*overview, error) {
 	o := &overview{edgeURL: e.url}
-	err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, o)
+	path := overviewPath
+	if e.hasSelection() {
+		path += programParameter(e.Suggest.Program)
+	}
+	err := e.DoJSON(ctx, http.MethodGet, path, nil, o)
 	if name != "" {
 		o.Functions = slices.DeleteFunc(o.Functions, func(f listedFunction) bool { return f.Name != name })
 		o.Issues = slices.DeleteFunc(o.Issues, func(issue function.Issue) bool {

@@ -3,8 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
-	"regexp"
-	"slices"
+	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -75,20 +74,8 @@ func (cs commandSet) suggester() (suggest wire.Suggester) {
 	return suggest
 }
 
-// suggestedCommandPattern matches the start of a command in a server's message, up to its verb.
-var suggestedCommandPattern = regexp.MustCompile("(`|run: )slimfaas ([a-z][a-z-]*)")
+// hasSelection reports whether commands need flags, such as -n, to select this installation.
+func (e *Edge) hasSelection() bool { return strings.HasPrefix(e.Suggest.Program, "slimfaas ") }
 
-// addSelection adds the flags that select this installation, such as -n, to the commands that text suggests. A server
-// words them without, because it does not know how it was reached.
-func (e *Edge) addSelection(text string) string {
-	if !strings.HasPrefix(e.Suggest.Program, "slimfaas ") {
-		return text
-	}
-	return suggestedCommandPattern.ReplaceAllStringFunc(text, func(command string) string {
-		match := suggestedCommandPattern.FindStringSubmatch(command)
-		if slices.Contains([]string{"up", "down", "validate"}, match[2]) { // these do not connect
-			return command
-		}
-		return match[1] + e.Suggest.Program + " " + match[2]
-	})
-}
+// programParameter returns the addition to overviewPath that makes the edge begin its suggested commands with program.
+func programParameter(program string) string { return "&program=" + url.QueryEscape(program) }

@@ -3,11 +3,16 @@ package health
 import (
 	"cmp"
 	"fmt"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Summarize merges the issues from Find into one entry per kind, for display. Start timeouts are kept apart
 // from crashes. The result is never nil.
-func Summarize(issues []Issue) []Issue {
+func Summarize(issues []Issue) []Issue { return SummarizeFor(issues, "") }
+
+// SummarizeFor is like Summarize, with remedies for a user of the named program. The default is slimfaas.
+func SummarizeFor(issues []Issue, program string) []Issue {
 	type group struct {
 		kind          Kind
 		startTimedOut bool
@@ -22,7 +27,7 @@ func Summarize(issues []Issue) []Issue {
 	}
 	for i, issue := range summary {
 		if sameKind := groups[group{issue.Kind, issue.StartTimedOut}]; len(sameKind) > 1 {
-			summary[i] = mergeIssues(sameKind)
+			summary[i] = mergeIssues(sameKind, wire.Suggester{Program: program})
 		}
 	}
 	return summary
@@ -47,7 +52,7 @@ var mergedTextFormats = map[Kind]string{
 
 // mergeIssues merges several issues of one kind. The first, which is the most severe, provides the reason and
 // the remedy.
-func mergeIssues(sameKind []Issue) Issue {
+func mergeIssues(sameKind []Issue, suggest wire.Suggester) Issue {
 	var names []string
 	var deadLetterCount uint64
 	for _, issue := range sameKind {
@@ -61,8 +66,9 @@ func mergeIssues(sameKind []Issue) Issue {
 	case issue.Kind == DeadLetters:
 		issue.Text = fmt.Sprintf("%d async calls to %d functions failed permanently.", deadLetterCount, len(sameKind))
 		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
-		issue.Remedy = "Find the causes with `slimfaas dead-letters ls` and `slimfaas logs NAME`. " +
-			"After fixing them, retry the calls with `slimfaas dead-letters redrive NAME`."
+		issue.Remedy = fmt.Sprintf("Find the causes with %s and %s. After fixing them, retry the calls with %s.",
+			suggest.Command("dead-letters ls", ""), suggest.Command("logs", "NAME"),
+			suggest.Command("dead-letters redrive", "NAME"))
 	case mostSevere.StartTimedOut:
 		issue.Text = fmt.Sprintf("%d functions fail to start.", len(sameKind))
 	default:

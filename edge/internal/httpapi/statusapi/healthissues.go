@@ -25,17 +25,18 @@ func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, i
 	if h.HealthChecker == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
 		return
 	}
+	program := r.URL.Query().Get("program")
 	if h.Doctor != nil && r.URL.Query().Has("checks") {
-		response.Checks = h.Doctor.Diagnose(r.Context(), r.URL.Query().Get("program"))
+		response.Checks = h.Doctor.Diagnose(r.Context(), program)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)
 	defer cancel()
-	issues, ok := h.HealthChecker.Issues(ctx)
+	issues, ok := h.HealthChecker.IssuesFor(ctx, program)
 	if !ok {
 		return
 	}
-	response.Issues = health.Summarize(issues)
+	response.Issues = health.SummarizeFor(issues, program)
 	worstIssues := health.WorstByFunction(issues)
 	response.NowUnixMs = time.Now().UnixMilli()
 	summaries := h.HealthChecker.Summaries()

@@ -13,8 +13,12 @@ import (
 // fakeHealth is a health checker and a doctor.
 type fakeHealth struct{}
 
-func (fakeHealth) Issues(context.Context) ([]health.Issue, bool) {
-	return []health.Issue{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
+func (fakeHealth) IssuesFor(_ context.Context, program string) ([]health.Issue, bool) {
+	return []health.Issue{
+		{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes.", Remedy: program + " logs fibonacci"},
+		{Kind: health.DeadLetters, Function: "a"},
+		{Kind: health.DeadLetters, Function: "b"},
+	}, true
 }
 
 func (fakeHealth) Summaries() map[string]procstatus.FunctionSummary {
@@ -23,6 +27,19 @@ func (fakeHealth) Summaries() map[string]procstatus.FunctionSummary {
 
 func (fakeHealth) Diagnose(context.Context, string) []health.Check {
 	return []health.Check{{Name: "security"}}
+}
+
+func TestRemediesNameTheCallersProgram(t *testing.T) {
+	t.Parallel()
+	fx := newDashboardFixture(t)
+	fx.home.HealthChecker = fakeHealth{}
+	const path = "/?troubles&program=slimfaas+-n+team"
+	got := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", path).Body.String()
+	for _, want := range []string{"slimfaas -n team logs fibonacci", "`slimfaas -n team dead-letters redrive NAME`"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("GET %s = %s, want it to contain %q", path, got, want)
+		}
+	}
 }
 
 func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {

@@ -21,8 +21,9 @@ import (
 
 // HealthChecker finds health issues. *dashboard.HealthChecker implements it.
 type HealthChecker interface {
-	// Issues returns the current health issues, waiting at most until ctx is done.
-	Issues(ctx context.Context) (issues []health.Issue, ok bool)
+	// IssuesFor returns the current health issues, with remedies for a user of program. It waits at most until ctx is
+	// done.
+	IssuesFor(ctx context.Context, program string) (issues []health.Issue, ok bool)
 	// Summaries returns what the latest call of Issues found out about functions.
 	Summaries() map[string]procstatus.FunctionSummary
 }

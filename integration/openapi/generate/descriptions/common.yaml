@@ -164,7 +164,7 @@ parameters:
   total: {in: query, text: "If present, the response leaves out the figures for each namespace and function."}
   troubles: {in: query, text: "If present, the response includes the current health issues. Only for operators."}
   checks: {in: query, text: "Together with `troubles`, returns the checks of `slimfaas doctor` instead."}
-  program: {in: query, text: "Together with `checks`, the program that the suggested commands name, such as `edge`. The default is `slimfaas`."}
+  program: {in: query, text: "Together with `troubles`, the program that the suggested commands name, such as `edge`. The default is `slimfaas`."}
   once: {in: query, text: "If present, the stream ends after the first event."}
   key: {in: query, text: "An API key, for WebSocket clients that cannot set headers."}
   namespace:
