@@ -74,6 +74,12 @@ type flushWriter struct {
 	hasWritten bool
 }
 
+var _ logquery.RunStartsWriter = (*flushWriter)(nil)
+
+func (f *flushWriter) SetRunStarts(starts *wire.RunStarts) {
+	logquery.SetRunStartsHeader(f.w.Header(), starts)
+}
+
 func (f *flushWriter) Write(p []byte) (int, error) {
 	if !f.hasWritten {
 		f.hasWritten = true

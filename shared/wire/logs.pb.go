@@ -121,7 +121,9 @@ type ReadLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Text  []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // raw output; a chunk may end within a line or a UTF-8 sequence
 	// times_applied confirms since_unix_ns and timestamps, which scalers of older releases ignore.
-	TimesApplied  bool `protobuf:"varint,2,opt,name=times_applied,json=timesApplied,proto3" json:"times_applied,omitempty"`
+	TimesApplied bool `protobuf:"varint,2,opt,name=times_applied,json=timesApplied,proto3" json:"times_applied,omitempty"`
+	// run_starts is set in the first message, if the orchestrator keeps successive runs of a process in one log.
+	RunStarts     *RunStarts `protobuf:"bytes,3,opt,name=run_starts,json=runStarts,proto3" json:"run_starts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +172,75 @@ func (x *ReadLogResponse) GetTimesApplied() bool {
 	return false
 }
 
+func (x *ReadLogResponse) GetRunStarts() *RunStarts {
+	if x != nil {
+		return x.RunStarts
+	}
+	return nil
+}
+
+// RunStarts locates the last runs of a process. Offsets count bytes from the start of the first message's text, and are
+// negative for a run that began before it.
+type RunStarts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Latest        int64                  `protobuf:"varint,1,opt,name=latest,proto3" json:"latest,omitempty"`
+	LastEnded     *int64                 `protobuf:"varint,2,opt,name=last_ended,json=lastEnded,proto3,oneof" json:"last_ended,omitempty"` // absent if no run has ended
+	WasStopped    bool                   `protobuf:"varint,3,opt,name=was_stopped,json=wasStopped,proto3" json:"was_stopped,omitempty"`    // SlimFaas has stopped the run that ended last
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunStarts) Reset() {
+	*x = RunStarts{}
+	mi := &file_logs_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunStarts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunStarts) ProtoMessage() {}
+
+func (x *RunStarts) ProtoReflect() protoreflect.Message {
+	mi := &file_logs_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunStarts.ProtoReflect.Descriptor instead.
+func (*RunStarts) Descriptor() ([]byte, []int) {
+	return file_logs_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RunStarts) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
+}
+
+func (x *RunStarts) GetLastEnded() int64 {
+	if x != nil && x.LastEnded != nil {
+		return *x.LastEnded
+	}
+	return 0
+}
+
+func (x *RunStarts) GetWasStopped() bool {
+	if x != nil {
+		return x.WasStopped
+	}
+	return false
+}
+
 var File_logs_proto protoreflect.FileDescriptor
 
 const file_logs_proto_rawDesc = "" +
@@ -185,10 +256,19 @@ const file_logs_proto_rawDesc = "" +
 	"\rsince_unix_ns\x18\x06 \x01(\x03R\vsinceUnixNs\x12\x1e\n" +
 	"\n" +
 	"timestamps\x18\a \x01(\bR\n" +
-	"timestamps\"J\n" +
+	"timestamps\"\x81\x01\n" +
 	"\x0fReadLogResponse\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\fR\x04text\x12#\n" +
-	"\rtimes_applied\x18\x02 \x01(\bR\ftimesApplied2Q\n" +
+	"\rtimes_applied\x18\x02 \x01(\bR\ftimesApplied\x125\n" +
+	"\n" +
+	"run_starts\x18\x03 \x01(\v2\x16.slimfaas.v1.RunStartsR\trunStarts\"w\n" +
+	"\tRunStarts\x12\x16\n" +
+	"\x06latest\x18\x01 \x01(\x03R\x06latest\x12\"\n" +
+	"\n" +
+	"last_ended\x18\x02 \x01(\x03H\x00R\tlastEnded\x88\x01\x01\x12\x1f\n" +
+	"\vwas_stopped\x18\x03 \x01(\bR\n" +
+	"wasStoppedB\r\n" +
+	"\v_last_ended2Q\n" +
 	"\n" +
 	"LogService\x12C\n" +
 	"\x04Read\x12\x1b.slimfaas.v1.ReadLogRequest\x1a\x1c.slimfaas.v1.ReadLogResponse0\x01B/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
@@ -205,19 +285,21 @@ func file_logs_proto_rawDescGZIP() []byte {
 	return file_logs_proto_rawDescData
 }
 
-var file_logs_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_logs_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_logs_proto_goTypes = []any{
 	(*ReadLogRequest)(nil),  // 0: slimfaas.v1.ReadLogRequest
 	(*ReadLogResponse)(nil), // 1: slimfaas.v1.ReadLogResponse
+	(*RunStarts)(nil),       // 2: slimfaas.v1.RunStarts
 }
 var file_logs_proto_depIdxs = []int32{
-	0, // 0: slimfaas.v1.LogService.Read:input_type -> slimfaas.v1.ReadLogRequest
-	1, // 1: slimfaas.v1.LogService.Read:output_type -> slimfaas.v1.ReadLogResponse
-	1, // [1:2] is the sub-list for method output_type
-	0, // [0:1] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: slimfaas.v1.ReadLogResponse.run_starts:type_name -> slimfaas.v1.RunStarts
+	0, // 1: slimfaas.v1.LogService.Read:input_type -> slimfaas.v1.ReadLogRequest
+	1, // 2: slimfaas.v1.LogService.Read:output_type -> slimfaas.v1.ReadLogResponse
+	2, // [2:3] is the sub-list for method output_type
+	1, // [1:2] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_logs_proto_init() }
@@ -225,13 +307,14 @@ func file_logs_proto_init() {
 	if File_logs_proto != nil {
 		return
 	}
+	file_logs_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_logs_proto_rawDesc), len(file_logs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

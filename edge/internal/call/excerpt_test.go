@@ -3,7 +3,29 @@ package call
 import (
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+// excerptOfLog returns the excerpt of a log whose runs were not reported.
+func excerptOfLog(log string, hasTimedOut bool) string {
+	return (&outputTail{text: []byte(log)}).excerpt(hasTimedOut)
+}
+
+func TestExcerptUsesReportedRunStarts(t *testing.T) {
+	t.Parallel()
+	earlier := strings.Repeat("x", searchedBytes) + "\n"
+	const ended = "\x1b[31merror\x1b[0m\n"
+	lastEnded := int64(len(earlier))
+	for wasStopped, want := range map[bool]string{false: "error\nloading", true: "loading"} {
+		var tail outputTail
+		tail.SetRunStarts(&wire.RunStarts{Latest: int64(len(earlier + ended)), LastEnded: &lastEnded, WasStopped: wasStopped})
+		_, _ = tail.Write([]byte(earlier + ended + "loading\n"))
+		if got := tail.excerpt(false); got != want {
+			t.Errorf("excerpt with WasStopped %t = %.100q, want %q", wasStopped, got, want)
+		}
+	}
+}
 
 func TestExcerptBeginsWithTheRunThatFailed(t *testing.T) {
 	t.Parallel()

@@ -3,7 +3,6 @@ package call
 import (
 	"context"
 	"io"
-	"regexp"
 	"strings"
 	"time"
 
@@ -56,45 +55,32 @@ func (o *OutputReader) read(info *httpapi.RequestInfo) string {
 		ctx, cancel := context.WithTimeout(context.Background(), outputReadTimeout)
 		defer cancel()
 		var tail outputTail
-		_ = o.Queue.ReadLog(ctx, request, &printable.Writer{W: &tail}) // the page is useful without the output
+		_ = o.Queue.ReadLog(ctx, request, &tail) // the page is useful without the output
 		cause := info.Function.StartHistory().CrashCause
 		hasTimedOut := cause == function.CauseStartTimeout || cause == function.CauseUnhealthy
-		return strings.ToValidUTF8(excerptOfLog(string(tail), hasTimedOut), ""), nil
+		return strings.ToValidUTF8(tail.excerpt(hasTimedOut), ""), nil
 	})
 	text, _ := result.(string)
 	return text
 }
 
-// runBoundaryPattern matches the lines with which the local supervisor marks the start and the end of a run, and
-// captures their text. Output without a final newline may precede one.
-var runBoundaryPattern = regexp.MustCompile(
-	`(?m)--- \d{4}-\S+Z (started, pid \d+|stopped by SlimFaas.*|exit status \d+|killed by signal: .*)$`)
-
-// findRunToShow returns the offset in log of the run that ended last, if that has failed, and otherwise that of the
-// latest run. With hasTimedOut, a run that SlimFaas has stopped has failed too. ok is false if the start is not in log.
-func findRunToShow(log string, hasTimedOut bool) (offset int, ok bool) {
-	lastStart, failedStart := -1, -1
-	hasFailed := false
-	for _, match := range runBoundaryPattern.FindAllStringSubmatchIndex(log, -1) {
-		event := log[match[2]:match[3]]
-		if strings.HasPrefix(event, "started") {
-			lastStart = match[0]
-			continue
-		}
-		hasFailed = hasTimedOut || !strings.HasPrefix(event, "stopped")
-		failedStart = lastStart
+// findRunToShow returns the offset of the run that ended last, if that has failed, and otherwise that of the latest
+// run. With hasTimedOut, a run that SlimFaas has stopped has failed too.
+func findRunToShow(starts *wire.RunStarts, hasTimedOut bool) int64 {
+	hasFailed := hasTimedOut || !starts.GetWasStopped()
+	if starts.LastEnded != nil && hasFailed {
+		return starts.GetLastEnded()
 	}
-	if hasFailed {
-		return failedStart, failedStart >= 0
-	}
-	return lastStart, lastStart >= 0
+	return starts.GetLatest()
 }
 
-// excerptOfLog returns about maxOutputLines and maxOutputBytes of a log. It begins with findRunToShow, and leaves out
-// the middle if necessary. Without such a run, it is the end of the log.
-func excerptOfLog(log string, hasTimedOut bool) string {
-	offset, hasRun := findRunToShow(log, hasTimedOut)
-	log = strings.TrimRight(log[max(0, offset):], "\n")
+// excerpt returns about maxOutputLines and maxOutputBytes of the log as plain text. It begins with findRunToShow, and
+// leaves out the middle if necessary. Without such a run, it is the end of the log.
+func (t *outputTail) excerpt(hasTimedOut bool) string {
+	text, hasRun := t.fromRunToShow(hasTimedOut)
+	var plain strings.Builder
+	_, _ = (&printable.Writer{W: &plain}).Write(text) // a Builder never fails
+	log := strings.TrimRight(plain.String(), "\n")
 	lines := strings.Split(log, "\n")
 	if len(lines) <= maxOutputLines && len(log) <= maxOutputBytes {
 		return log
@@ -121,10 +107,34 @@ func (o *OutputReader) addTo(p problem.Problem, info *httpapi.RequestInfo) probl
 }
 
 // outputTail is a writer that keeps the last searchedBytes.
-type outputTail []byte
+type outputTail struct {
+	text         []byte
+	droppedBytes int64
+	starts       *wire.RunStarts // nil if they were not reported
+}
+
+var _ logquery.RunStartsWriter = (*outputTail)(nil)
+
+func (t *outputTail) SetRunStarts(starts *wire.RunStarts) { t.starts = starts }
 
 func (t *outputTail) Write(p []byte) (int, error) {
-	*t = append(*t, p...)
-	*t = (*t)[max(0, len(*t)-searchedBytes):]
+	t.text = append(t.text, p...)
+	excess := max(0, len(t.text)-searchedBytes)
+	t.text = t.text[excess:]
+	t.droppedBytes += int64(excess)
 	return len(p), nil
+}
+
+// fromRunToShow returns the text that begins with findRunToShow, or all of it if that start is not in it.
+func (t *outputTail) fromRunToShow(hasTimedOut bool) (text []byte, hasRun bool) {
+	var offset int64
+	if t.starts != nil {
+		offset = findRunToShow(t.starts, hasTimedOut) - t.droppedBytes
+	} else {
+		offset = findRunToShow(legacyRunStarts(string(t.text)), hasTimedOut)
+	}
+	if offset < 0 || offset >= int64(len(t.text)) {
+		return t.text, false
+	}
+	return t.text[offset:], true
 }

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"errors"
-	"io"
 
 	"connectrpc.com/connect"
 
@@ -48,7 +47,7 @@ func (l *LogService) Read(
 		return connect.NewError(connect.CodeResourceExhausted,
 			errors.New("too many logs are being read at this moment; try again later"))
 	}
-	msg, out := request.Msg, streamWriter{stream}
+	msg, out := request.Msg, &streamWriter{stream: stream}
 	options := logquery.FromRequest(msg)
 	err := orchestrator.ErrNotFound
 	switch {
@@ -72,13 +71,18 @@ func (l *LogService) Read(
 
 // streamWriter sends each write as one message, without buffering.
 type streamWriter struct {
-	stream *connect.ServerStream[wire.ReadLogResponse]
+	stream    *connect.ServerStream[wire.ReadLogResponse]
+	runStarts *wire.RunStarts // for the next message
 }
 
-var _ io.Writer = streamWriter{}
+var _ logquery.RunStartsWriter = (*streamWriter)(nil)
 
-func (s streamWriter) Write(text []byte) (int, error) {
-	if err := s.stream.Send(&wire.ReadLogResponse{Text: text, TimesApplied: true}); err != nil {
+func (s *streamWriter) SetRunStarts(starts *wire.RunStarts) { s.runStarts = starts }
+
+func (s *streamWriter) Write(text []byte) (int, error) {
+	message := &wire.ReadLogResponse{Text: text, TimesApplied: true, RunStarts: s.runStarts}
+	s.runStarts = nil
+	if err := s.stream.Send(message); err != nil {
 		return 0, err
 	}
 	return len(text), nil

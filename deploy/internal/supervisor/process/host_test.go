@@ -188,7 +188,7 @@ func TestStartExplainsInvalidCommand(t *testing.T) {
 
 func TestLogsRotate(t *testing.T) {
 	t.Parallel()
-	l := &logFile{path: filepath.Join(t.TempDir(), "x.log")}
+	l := &logFile{path: filepath.Join(t.TempDir(), "x.log"), runs: &runIndex{}}
 	line := []byte(strings.Repeat("x", 1<<20))
 	for range 45 {
 		if _, err := l.Write(line); err != nil {

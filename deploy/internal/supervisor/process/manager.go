@@ -76,6 +76,7 @@ type Manager struct {
 	liveMarks    map[string]bool           // marks of the processes whose shutdown is not complete
 	startCount   int                       // makes each mark unique
 	logs         map[string]*logFile       // the open logs, by process name
+	runIndexes   map[string]*runIndex      // by process name; kept until the log is removed
 	lastWarnings map[notice.Owner][]string // warnings last shown for each owner, so that they are not repeated
 	closed       bool
 }
@@ -173,6 +174,7 @@ func NewManager(o Options) (*Manager, error) {
 		running:        map[int]*Process{},
 		liveMarks:      map[string]bool{},
 		logs:           map[string]*logFile{},
+		runIndexes:     map[string]*runIndex{},
 		lastWarnings:   map[notice.Owner][]string{},
 	}
 	if o.SpareDetached {

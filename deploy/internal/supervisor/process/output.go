@@ -35,11 +35,13 @@ func (m *Manager) captureOutput(p *Process, pipe *os.File, spec Spec) {
 	}
 	log := m.openLog(p.Name)
 	defer m.closeLog(log)
+	log.runs.recordStart()
 	log.writeLifecycleLine("started, pid %d", p.PID)
 	m.readUntilExit(p, pipe, func() {
 		_, _ = io.Copy(io.MultiWriter(log, &p.outputTail), pipe) // a full disk must not stop a process
 	})
 	<-p.done
+	log.runs.recordEnd(p.wasStopped)
 	// killReport is set if SIGKILL had to be sent after the grace period.
 	if p.killReport != "" {
 		log.writeLifecycleLine("%s", p.killReport)
@@ -132,6 +134,7 @@ func (t *tailBuffer) snapshot() []byte {
 // logFile is a rotated log file. Successive processes with the same name share one.
 type logFile struct {
 	path     string
+	runs     *runIndex
 	refCount int // guarded by Manager.mu
 
 	mu    sync.Mutex // guards the fields below
@@ -146,7 +149,10 @@ func (m *Manager) openLog(name string) *logFile {
 	defer m.mu.Unlock()
 	l := m.logs[name]
 	if l == nil {
-		l = &logFile{path: filepath.Join(m.opts.LogDir, name+".log")}
+		if m.runIndexes[name] == nil {
+			m.runIndexes[name] = &runIndex{}
+		}
+		l = &logFile{path: filepath.Join(m.opts.LogDir, name+".log"), runs: m.runIndexes[name]}
 		m.logs[name] = l
 	}
 	l.refCount++
@@ -173,6 +179,9 @@ func (m *Manager) closeLog(l *logFile) {
 
 // RemoveLog deletes the log files of a process name. No process of that name may be running.
 func (m *Manager) RemoveLog(name string) {
+	m.mu.Lock()
+	delete(m.runIndexes, name)
+	m.mu.Unlock()
 	path := filepath.Join(m.opts.LogDir, name+".log")
 	for _, file := range append([]string{path, path + timeIndexSuffix}, rotatedPaths(path)...) {
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -206,6 +215,7 @@ func (l *logFile) Write(b []byte) (int, error) {
 		}
 		l.index.appendRecord(l.size, time.Now())
 		n, _ := l.file.Write(b)
+		l.runs.recordWrite(l.size, n)
 		l.size += int64(n)
 	}
 	return len(b), nil

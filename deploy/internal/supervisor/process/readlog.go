@@ -26,19 +26,30 @@ var ErrNoLog = errors.New("log not found")
 const errNoTimeIndex = logquery.UnsupportedError("this log was written by an older version and has no timestamps; " +
 	"restart SlimFaas and the function, or omit --since and --timestamps")
 
-// CopyLog is like CopyLogFile, for the log of the process called name.
+// CopyLog is like CopyLogFile, for the log of the process called name. It tells a logquery.RunStartsWriter where
+// the last runs begin.
 func (m *Manager) CopyLog(
 	ctx context.Context, w io.Writer, name string, options logquery.Options, hasEnded func() bool,
 ) error {
 	if m.opts.Output != nil { // all process output goes to that writer instead of to log files
 		return ErrNoLog
 	}
-	return CopyLogFile(ctx, w, filepath.Join(m.opts.LogDir, name+".log"), options, hasEnded)
+	m.mu.Lock()
+	runs := m.runIndexes[name]
+	m.mu.Unlock()
+	return copyLog(ctx, w, filepath.Join(m.opts.LogDir, name+".log"), runs, options, hasEnded)
 }
 
 // CopyLogFile copies the lines that options selects from the log at path to w. With options.Follow, it then
 // keeps copying new output until ctx is done, or until hasEnded, if not nil, returns true.
 func CopyLogFile(ctx context.Context, w io.Writer, path string, options logquery.Options, hasEnded func() bool) error {
+	return copyLog(ctx, w, path, nil, options, hasEnded)
+}
+
+// copyLog implements CopyLog and CopyLogFile. runs may be nil.
+func copyLog(
+	ctx context.Context, w io.Writer, path string, runs *runIndex, options logquery.Options, hasEnded func() bool,
+) error {
 	log, err := openLogReader(path, options.NeedsTimes())
 	if err != nil {
 		return err
@@ -47,6 +58,9 @@ func CopyLogFile(ctx context.Context, w io.Writer, path string, options logquery
 	log.offset, err = findLastLines(log.file, options.TailLines)
 	if err != nil {
 		return fmt.Errorf("finding the last lines of a log: %w", err)
+	}
+	if runs != nil && !options.NeedsTimes() { // the time filter would shift the offsets
+		logquery.ReportRunStarts(w, runs.startsFrom(log.offset))
 	}
 	filter := &timeFilter{options: options}
 	ticker := time.NewTicker(followInterval)

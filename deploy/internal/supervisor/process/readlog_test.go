@@ -18,7 +18,7 @@ import (
 
 func newTestLog(t *testing.T) *logFile {
 	t.Helper()
-	l := &logFile{path: filepath.Join(t.TempDir(), "x.log")}
+	l := &logFile{path: filepath.Join(t.TempDir(), "x.log"), runs: &runIndex{}}
 	t.Cleanup(l.close)
 	return l
 }

@@ -140,6 +140,7 @@ func (d *Driver) copyOutput(
 	if options.NeedsTimes() && response.Header.Get(logquery.HeaderTimesApplied) == "" {
 		return logquery.OutdatedError("the Docker agent or local supervisor")
 	}
+	logquery.ReportRunStarts(w, logquery.RunStartsFromHeader(response.Header))
 	if _, err := io.Copy(w, response.Body); err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
 	}
