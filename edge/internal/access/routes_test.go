@@ -92,11 +92,11 @@ func (e *edge) registerRoutes(isOpen bool) {
 // idle stands for the components that take no part in a decision. It does nothing and has nothing to report.
 type idle struct{}
 
-func (idle) Wake(*replica.Function)                              {}
-func (idle) Issues(context.Context) ([]health.Issue, bool)       { return nil, true }
-func (idle) Summaries() map[string]procstatus.FunctionSummary    { return nil }
-func (idle) Subscribe(context.Context, func([]byte) error) error { return nil }
-func (idle) Read(context.Context) (map[string]uint64, error)     { return map[string]uint64{}, nil }
+func (idle) Wake(*replica.Function)                                   {}
+func (idle) IssuesFor(context.Context, string) ([]health.Issue, bool) { return nil, true }
+func (idle) Summaries() map[string]procstatus.FunctionSummary         { return nil }
+func (idle) Subscribe(context.Context, func([]byte) error) error      { return nil }
+func (idle) Read(context.Context) (map[string]uint64, error)          { return map[string]uint64{}, nil }
 
 func answer(isAllowed bool) *wire.AskResponse {
 	if isAllowed {

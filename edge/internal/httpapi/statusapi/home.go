@@ -24,7 +24,7 @@ type HealthChecker interface {
 	// IssuesFor returns the current health issues, with remedies for a user of program. It waits at most until ctx is
 	// done.
 	IssuesFor(ctx context.Context, program string) (issues []health.Issue, ok bool)
-	// Summaries returns what the latest call of Issues found out about functions.
+	// Summaries returns what the latest call of IssuesFor found out about functions.
 	Summaries() map[string]procstatus.FunctionSummary
 }
 
