@@ -7,6 +7,8 @@
 // wakes the function nor keeps it awake.
 //
 // Package app registers the route, and requests arrive here already authorized.
+//
+// For 5 seconds after a cold start, the waiting page also replaces the function's 404 and 5xx responses.
 package call
 
 import (

@@ -37,6 +37,9 @@ type deadNodeTest struct {
 // TestMultiNodeDeadNode makes each worker drop all packets in turn. Each has an edge, a scaler, a queue node, an nginx
 // and a backend. New calls must stop failing within 10 s, or 25 s if the node had the leading scaler. Cold starts may
 // be 10 s late, and no accepted call may be lost. Its scaler must notice the silent API server within 5 s.
+//
+// It runs Traefik, nginx, a backend and Redis in a chain, once with routed Services and once with plain ones. Each
+// copy gets ten calls a second on new connections, with a timeout of 5 s, while a node is silent for 65 s.
 func TestMultiNodeDeadNode(t *testing.T) {
 	requireThreeNodes(t)
 	d := &deadNodeTest{operator: newOperator(t)}

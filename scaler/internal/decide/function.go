@@ -1,5 +1,7 @@
 // Package decide computes how many replicas each function should have, and why. It is pure: it takes the
 // state of all functions and the time, and returns decisions with explanations for users.
+//
+// A schedule, WakeOnDeploy and wake-all start a member of an exclusive group only if the group is free.
 package decide
 
 import (

@@ -1,6 +1,8 @@
 // Package header holds the rules for headers and paths: what a function sees of the caller's request, and
 // what the caller sees of the function's response. Sync calls, async calls and events follow the same rules.
 // The package does no I/O.
+//
+// Contrary to RFC 9110, the edge adds no Via, ignores Max-Forwards, and sends "TE: trailers" without "Connection: TE".
 package header
 
 import (
