@@ -15,9 +15,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// A lock is renewed after each third of its TTL. The command gets SIGTERM if no renewal has succeeded for two thirds of
-// it. When a port-forward ends, the holder opens a new one, and a process that still waits exits with status 1.
-
 // Exit statuses of the lock command itself. Otherwise it exits with the status of the command that it runs.
 const (
 	exitLockTaken = 75  // EX_TEMPFAIL of sysexits.h

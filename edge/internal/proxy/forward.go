@@ -5,9 +5,6 @@
 // A request is delivered at most once. It is retried, on the same or another replica, only if none of it was
 // written: the dial failed, or an idle connection turned out to be closed. The exceptions are an idempotent
 // request without a body (see exchange.prepareRetry), and a gRPC call that the replica has refused unprocessed.
-//
-// A function that responds before it has read the request body still gets the rest if the status is 2xx, the response
-// has no "Connection: close", the request has a Content-Length, and the upload does not pause for a second.
 package proxy
 
 import (

@@ -11,9 +11,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A dead edge leaves the routed Services, but never the last healthy one, and none while the API server or the queue's
-// majority is unreachable.
-
 // maxReportedServices keeps a status within wire.MaxBusMessage.
 const maxReportedServices = 20
 

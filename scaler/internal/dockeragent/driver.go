@@ -11,6 +11,9 @@
 //
 // A starting agent treats every running container as wanted. It stores only what the engine does not show; see
 // savedState.
+//
+// A function on a private network is never stopped if it publishes a port, if a running service that is not a
+// function depends on it, or if neither a dependent function nor its wake group could wake it.
 package dockeragent
 
 import (

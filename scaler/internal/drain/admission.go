@@ -7,9 +7,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// While scale-down is suspended, a restart waits and the old replicas keep serving. Its limit begins when they stop
-// taking calls.
-
 const (
 	// firstHold is how long a restart holds calls back in the hope that the requests in progress are short.
 	firstHold = 3 * time.Second

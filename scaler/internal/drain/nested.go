@@ -2,9 +2,6 @@ package drain
 
 import "github.com/slimfaas/slimfaas/shared/wire"
 
-// A nested call that comes back through a program that is not a function can be held for a quarter of HttpTimeout.
-// During a pause, it gets 503.
-
 // Nested calls are those that a request in progress makes to its own function, directly or through others. This file
 // decides whose calls a replica takes for that purpose while other calls are held back.
 const (

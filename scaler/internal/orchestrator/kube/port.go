@@ -11,8 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Container ports and probes are read from the workload's pod template, so injected sidecars are ignored.
-
 // callTarget is the container and port of a pod to which a function's requests (calls) are sent.
 type callTarget struct {
 	container  *corev1.Container // nil if the pod has no containers
