@@ -27,6 +27,17 @@ func TestExcerptUsesReportedRunStarts(t *testing.T) {
 	}
 }
 
+func TestExcerptOfColoredRunHasItsFirstLine(t *testing.T) {
+	t.Parallel()
+	var tail outputTail
+	tail.SetRunStarts(&wire.RunStarts{})
+	line := strings.Repeat("\x1b[38;2;255;100;0mx\x1b[0m", 40) + "\n"
+	_, _ = tail.Write([]byte("error\n" + strings.Repeat(line, searchedLines-1)))
+	if got, _, _ := strings.Cut(tail.excerpt(false), "\n"); got != "error" {
+		t.Errorf("first line of the excerpt = %q, want %q", got, "error")
+	}
+}
+
 func TestExcerptBeginsWithTheRunThatFailed(t *testing.T) {
 	t.Parallel()
 	mark := func(event string) string { return "--- 2026-01-02T15:04:05.000Z " + event + "\n" }

@@ -24,7 +24,7 @@ const (
 	headLines = 12
 	// searchedLines and searchedBytes limit the end of the log in which the start of a run is looked for.
 	searchedLines = 1000
-	searchedBytes = 256 << 10
+	searchedBytes = 1 << 20 // includes escape sequences, which can be most of a log
 	// outputReadTimeout is how long a page waits for the output before it is sent without it.
 	outputReadTimeout = 2 * time.Second
 )
@@ -78,9 +78,7 @@ func findRunToShow(starts *wire.RunStarts, hasTimedOut bool) int64 {
 // leaves out the middle if necessary. Without such a run, it is the end of the log.
 func (t *outputTail) excerpt(hasTimedOut bool) string {
 	text, hasRun := t.fromRunToShow(hasTimedOut)
-	var plain strings.Builder
-	_, _ = (&printable.Writer{W: &plain}).Write(text) // a Builder never fails
-	log := strings.TrimRight(plain.String(), "\n")
+	log := strings.TrimRight(printable.String(string(text)), "\n")
 	lines := strings.Split(log, "\n")
 	if len(lines) <= maxOutputLines && len(log) <= maxOutputBytes {
 		return log
