@@ -536,6 +536,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 		"slimfaas") {
 		t.Errorf("removed, yet there is %s", remaining)
 	}
+	p.runBlock(t, "wait --for=delete pod -l")
 	applyOverlay(3) // reuses the remaining Secrets and volumes
 	callHello()
 	p.runCommand(t, "kubectl delete -k my-overlay --ignore-not-found")
