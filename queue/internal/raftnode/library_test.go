@@ -2,8 +2,10 @@ package raftnode
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -162,12 +164,80 @@ func TestLostResponseAfterSnapshotNeedsNoFurtherSnapshot(t *testing.T) {
 	})
 }
 
+// killAndAddQuota kills node i. After its next start, its log stores nothing while the quota is exhausted, although its
+// disk reports free space.
+func (c *cluster) killAndAddQuota(i int) (setExhausted func(bool)) {
+	var appendErr, setErr atomic.Pointer[error]
+	c.configs[i].wrapLogFile = func(f logstore.LogAndStableStore) logstore.LogAndStableStore {
+		return faultyFile{f, &appendErr, &setErr}
+	}
+	c.kill(i)
+	quotaErr := fmt.Errorf("writing: %w", syscall.EDQUOT)
+	return func(isExhausted bool) {
+		if isExhausted {
+			appendErr.Store(&quotaErr)
+		} else {
+			appendErr.Store(nil)
+		}
+	}
+}
+
+// hashicorp/raft #697. If each rejection moved the leader back by one entry, it would pass the follower's snapshot.
+func TestFailedWritesAfterSnapshotNeedNoFurtherSnapshot(t *testing.T) {
+	simulateWithEachLog(t, func(t *testing.T, kind LogKind) {
+		c, link := newClusterWithLink(t, kind)
+		link.SetFaults(testkit.Faults{Delay: 10 * time.Millisecond}) // lets virtual time pass in an endless exchange
+		setExhausted := c.killAndAddQuota(2)
+		c.compactLog()
+		snapshots := countSnapshots(c.start(2))
+		c.waitForEqualStates()
+		c.mustPropose(acceptCallCommands(1, nil))
+		c.waitForEqualStates()
+
+		setExhausted(true)
+		c.mustPropose(acceptCallCommands(2, nil))
+		time.Sleep(10 * time.Second)
+		setExhausted(false)
+		c.mustPropose(acceptCallCommands(3, nil))
+
+		c.makeLeader(2)
+		c.waitForEqualStates()
+		if got := snapshots.Load(); got != 1 {
+			t.Errorf("snapshots = %d, want 1", got)
+		}
+	})
+}
+
+// hashicorp/raft #614. A leader that cannot store an entry steps down, but may be elected again.
+func TestLeaderThatStoresNothingIsReplaced(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c, _ := newClusterWithLink(t, LogSegments)
+		setExhausted := c.killAndAddQuota(1)
+		c.start(1)
+		c.makeLeader(1)
+		setExhausted(true)
+		c.mustPropose(acceptCallCommands(1, nil))
+		leader := c.nodes[c.waitForLeader()]
+		term := leader.Term()
+		for call := range uint64(10) {
+			time.Sleep(time.Second)
+			c.mustPropose(acceptCallCommands(2+call, nil))
+		}
+		if got := leader.Term(); got != term {
+			t.Errorf("term after 10 s of writes = %d, want %d", got, term)
+		}
+	})
+}
+
 // A follower needs another snapshot if the leader compacts its log while one is in transit.
 func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c, link := newClusterWithLink(t, LogSegments)
 		c.kill(2)
 		c.compactLog()
+		for call := range uint64(31) { // brings the next compaction near
+			c.mustPropose(acceptCallCommands(2000+call, make([]byte, 32<<10)))
+		}
 		link.SetFaults(testkit.Faults{Delay: 100 * time.Millisecond})
 		leader, follower := c.nodes[0], c.start(2)
 		snapshots := countSnapshots(follower)
@@ -177,11 +247,8 @@ func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 				t.Fatalf("follower is at %d after %d snapshots, want it near %d after two or more",
 					follower.CommitIndex(), snapshots.Load(), leader.CommitIndex())
 			}
-			size := 32 << 10 // compacts the log every 3.2 s
-			if snapshots.Load() > 0 {
-				size = 1 << 10
-			}
-			if _, _, err := leader.Propose(t.Context(), acceptCallCommands(call, make([]byte, size))); err != nil {
+			// This compacts the log every 25 s.
+			if _, _, err := leader.Propose(t.Context(), acceptCallCommands(call, make([]byte, 4<<10))); err != nil {
 				t.Fatalf("write %d beside the slow follower = %v, want success", call, err)
 			}
 			time.Sleep(100 * time.Millisecond)

@@ -9,6 +9,7 @@
 //   - Replication to an unreachable follower backs off for up to 10 s. See GuardedTransport.AppendEntries.
 //   - A pipeline blocks forever after a rejected request. See guardedPipeline.
 //   - A follower rejects a repetition of the first entries after its snapshot. See matchAgainstSnapshot.
+//   - A leader takes a follower's failed write for a mismatch of their logs. See checkStorageFailure.
 //   - Requests are limited by entry count, not by size. See GuardedTransport.extendBatch.
 //   - VerifyLeader accepts responses to requests that were sent before it was called. See Confirmations.
 //   - An idle leader resends its commit index every 50 to 100 ms. See repeatFilter.

@@ -16,6 +16,8 @@ import (
 // redialInterval is the delay between attempts to connect to a member that has entries waiting.
 const redialInterval = 100 * time.Millisecond
 
+var errNotStored = errors.New("the node could not store the entries; see its log")
+
 // Gate decides which messages a node may send and receive. Its methods must be safe for concurrent use.
 type Gate interface {
 	// RejectIncoming returns a response or an error for a message that must not reach Raft, and nil, nil for any
@@ -198,14 +200,28 @@ func (g *GuardedTransport) AppendEntries(
 		if err == nil {
 			g.Confirmations.Record(string(id), sentAt, req.Term, resp.Term)
 			g.StoredIndexes.record(string(id), req, resp)
-		} else {
-			g.failedRequests.Add(1)
+			return checkStorageFailure(req, resp)
 		}
+		g.failedRequests.Add(1)
 		var opErr *net.OpError
-		if err == nil || isHeartbeat(req) || !errors.As(err, &opErr) || opErr.Op != "dial" || !g.waitToRedial(id, req.Term) {
+		if isHeartbeat(req) || !errors.As(err, &opErr) || opErr.Op != "dial" || !g.waitToRedial(id, req.Term) {
 			return err
 		}
 	}
+}
+
+// checkStorageFailure returns an error if the follower's log matches req, but it could not store the entries, as with
+// an exhausted disk quota.
+//
+// The library takes every rejection for a mismatch, and goes back by one entry each time. In the end it sends a snapshot
+// that is older than the follower's log. The follower then deletes entries that it has acknowledged, and rejects all
+// later ones (hashicorp/raft #697). After an error, the library repeats the same request instead.
+func checkStorageFailure(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	isMismatch := resp.NoRetryBackoff
+	if resp.Success || isMismatch || resp.Term > req.Term {
+		return nil
+	}
+	return errNotStored
 }
 
 // isHeartbeat reports whether req is a heartbeat, which carries only the leader's identity and term.
