@@ -220,6 +220,20 @@ func (x *exchange) awaitContinue(resp *http.Response) {
 	}
 }
 
+// awaitAcknowledgedUpload waits for an upload that outlives the function's response. Call it before the end of that
+// response is written, because many callers stop sending when they see the end.
+func (x *exchange) awaitAcknowledgedUpload() {
+	stopCanceling := x.stopCancelingUpload
+	x.stopCancelingUpload = nil
+	if stopCanceling == nil || !x.isUploading() {
+		return
+	}
+	// The caller may leave as soon as it has sent the last byte. This also keeps the connection from being reused, as
+	// the replica might take a body that it has not read for the next request.
+	stopCanceling()
+	upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
+}
+
 // isUploading reports whether an attempt is still sending the request body.
 func (x *exchange) isUploading() bool {
 	reader := x.bodyReader.Load()

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -14,11 +15,18 @@ import (
 
 func TestFunctionGetsBodyAfterAcknowledgingRequest(t *testing.T) {
 	t.Parallel()
+	for _, responseBytes := range []int{0, 2, 5_000, 100_000} {
+		t.Run(fmt.Sprint(responseBytes, " bytes"), func(t *testing.T) { checkAcknowledgedUpload(t, responseBytes) })
+	}
+}
+
+func checkAcknowledgedUpload(t *testing.T, responseBytes int) {
 	const size = 100_000
 	received := make(chan int64, 1)
 	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 		readHeaderLines(r)
-		_, _ = io.WriteString(c, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
+		_, _ = fmt.Fprintf(c, "HTTP/1.1 202 Accepted\r\nContent-Length: %d\r\n\r\n%s",
+			responseBytes, strings.Repeat("y", responseBytes))
 		n, _ := io.CopyN(io.Discard, r, size)
 		received <- n
 	}))
@@ -27,14 +35,24 @@ func TestFunctionGetsBodyAfterAcknowledgingRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_, _ = io.WriteString(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
-	_ = c.SetDeadline(time.Now().Add(100 * time.Millisecond))
-	if n, _ := c.Read(make([]byte, 1)); n > 0 {
-		t.Fatal("the response came before the upload, want it afterwards, because curl and Go would stop sending")
-	}
 	_ = c.SetDeadline(time.Now().Add(testkit.Deadline))
+	_, _ = io.WriteString(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
+	responseEnded := make(chan error, 1)
+	go func() {
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err == nil {
+			_, err = io.Copy(io.Discard, resp.Body)
+			_ = resp.Body.Close()
+		}
+		responseEnded <- err
+	}()
+	select {
+	case err := <-responseEnded:
+		t.Fatalf("the response ended before the upload (%v), want it afterwards, because curl and Go would stop sending", err)
+	case <-time.After(100 * time.Millisecond):
+	}
 	_, _ = io.WriteString(c, strings.Repeat("x", size))
-	if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+	if err := <-responseEnded; err != nil {
 		t.Fatal(err)
 	}
 	select {

@@ -86,17 +86,14 @@ func (f *Forwarder) attemptRequest(
 		return false
 	}
 	relayRequiredUpgrade(w, r, resp)
+	if upstream.UploadOutlivesResponse(r, resp) {
+		x.stopCancelingUpload = stopWatch
+	}
 	isIntact, err := f.relayAndTrack(w, x, resp, conn)
 	if err != nil {
 		x.abortResponse(err)
 	}
-	if x.isUploading() && upstream.UploadOutlivesResponse(r, resp) {
-		// The caller may leave as soon as it has sent the last byte. This also keeps conn from being reused, as the
-		// replica might take a body that it has not read for the next request.
-		stopWatch()
-		// The end of the response stays in the buffer of w meanwhile, because many callers stop sending when they see it.
-		upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
-	}
+	x.awaitAcknowledgedUpload() // a response without a length or a body ends only when the handler returns
 	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.

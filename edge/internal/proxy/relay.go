@@ -17,6 +17,9 @@ func (f *Forwarder) relayResponse(
 ) error {
 	w = f.liftDefaultTimeoutForGRPC(w, x, resp)
 	declaredTrailerCount := len(resp.Trailer)
+	if http1.BufferedBody(resp.Body) != nil {
+		x.awaitAcknowledgedUpload()
+	}
 	if bodyWritten, err := writeHeaderAndBufferedBody(w, resp); bodyWritten {
 		return err
 	}
@@ -114,6 +117,9 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, x *exchange, resp *http.Res
 			x.recordActivity()
 			if remainingBytes > 0 {
 				remainingBytes -= int64(n)
+			}
+			if remainingBytes == 0 {
+				x.awaitAcknowledgedUpload()
 			}
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
