@@ -3,6 +3,7 @@ package install
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
@@ -57,5 +58,60 @@ jobs:
 				t.Errorf("events = %q, want the job to stop before the function that it may need", got)
 			}
 		})
+	}
+}
+
+// waitingServer responds once the file "release" exists.
+const waitingServer = `const fs = require('node:fs')
+require('node:http').createServer((_, res) => {
+  fs.appendFileSync('events.log', 'call started\n')
+  const timer = setInterval(() => fs.existsSync('release') && (clearInterval(timer), res.end('ok')), 20)
+}).listen(process.argv[2], '127.0.0.1', () => fs.appendFileSync('events.log', 'server started\n'))
+`
+
+// A running call may need a process, which can be a worker or the server of a debugUrl, or wait for a job run.
+func TestStopWithTCPPortLetsCallsFinishFirst(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "node")
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"client.sh": savingClient,
+		"server.js": waitingServer,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  shop: {debugUrl: "http://127.0.0.1:%[2]d"}
+  store:
+    command: redis-server --bind 127.0.0.1 --port {port}
+    annotations: {SlimFaas/Listen: %[1]d/tcp}
+processes:
+  server: {command: [node, server.js, "%[2]d"]}
+jobs:
+  report: {command: [sh, client.sh, job, "%[1]d"]}
+`, unusedPort(t), unusedPort(t)),
+	}))
+	up.runCLI("run", "report")
+	up.awaitEvent("job started", 1)
+	up.awaitEvent("server started", 1)
+	edgeURL := strings.Replace(up.URL, "shop.localhost", "127.0.0.1", 1)
+	var call sync.WaitGroup
+	call.Go(func() {
+		if status, body, err := get(t.Context(), up.URL); body != "ok" {
+			t.Errorf("running call = %d %q (%v), want 200 %q", status, body, err, "ok")
+		}
+	})
+	up.awaitEvent("call started", 1)
+	call.Go(func() {
+		waitUntil(waitTimeout, func() bool {
+			_, _, err := get(t.Context(), edgeURL+"/ready")
+			return err != nil
+		})
+		if got := readEventLog(up.dir); strings.Contains(got, "job got") {
+			t.Errorf("events while a call is running = %q, want the job to go on", got)
+		}
+		writeFile(t, up.dir, "release", "")
+	})
+	up.runCLI("down")
+	call.Wait()
+	if got, want := readEventLog(up.dir), "job got OK"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }

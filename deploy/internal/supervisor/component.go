@@ -231,6 +231,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_BUS_URLS":          p.queueAddresses(p.chooseScheme("nats://", "tls://"), "bus"),
 		"EDGE_SECRETS_DIR":       p.secretsDir(name),
 	}
+	if p.dockerDriverDir == "" {
+		overrides["EDGE_DRAIN_ON_SIGUSR1"] = "true" // for drainEdges
+	}
 	// The components inherit the environment of the first `slimfaas up`. Override this setting, so that one
 	// project cannot expose the functions of later projects to other web origins.
 	if p.acceptsClients {

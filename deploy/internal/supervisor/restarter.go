@@ -3,6 +3,7 @@ package supervisor
 import (
 	"log/slog"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -32,6 +33,7 @@ type restarter struct {
 	policy           manifest.RestartPolicy
 	restartRequested notify.Signal // restarts the process now, unless it has exited and the policy forbids a restart
 	startRequested   notify.Signal // like restartRequested, whatever the policy
+	drainRequested   notify.Signal // sends SIGUSR1 to the process, which must be an edge
 
 	processManager *process.Manager
 	// publishStatus is called after each start and each exit, to report whether the process is alive.
@@ -161,6 +163,8 @@ func (r *restarter) awaitExit(p *process.Process) bool {
 		select {
 		case <-recovered:
 			r.failure = ""
+		case <-r.drainRequested:
+			p.Signal(syscall.SIGUSR1)
 		case <-p.Done():
 			return true
 		case <-r.stopCh:

@@ -418,15 +418,16 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 	return nil
 }
 
-// stopEdgesAndScalers stops the edges first, so that no new call arrives. If they serve a TCP port, they instead
-// outlast its possible clients, which have no other way to their database.
+// stopEdgesAndScalers stops the edges first, so that no new call arrives and the running ones finish. Only their TCP
+// ports outlast the possible clients, which have no other way to their database.
 func (s *stack) stopEdgesAndScalers() {
 	if functions := s.fleet.Functions(); slices.ContainsFunc(functions, hasTCPPort) {
+		s.drainEdges()
 		s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
 		clients := possibleTCPClients(functions)
 		s.fleet.RefuseCalls(clients)
 		s.fleet.HaltWithin(clients, max(wire.RemovalDrainTimeout, s.plan.durationSetting("EDGE_DRAIN")))
-		shutdownAll(s.takeProcesses()) // afterwards, because the last requests may need them
+		shutdownAll(s.takeProcesses()) // afterwards, because the functions may need them
 	}
 	shutdownAll(s.edges)
 	shutdownAll(s.scalers)
@@ -463,6 +464,7 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 		policy:           policy,
 		restartRequested: notify.NewSignal(),
 		startRequested:   notify.NewSignal(),
+		drainRequested:   notify.NewSignal(),
 		processManager:   s.processManager,
 		publishStatus:    s.fleet.PublishComponent,
 		forceStopCh:      s.opts.ForceStopCh,

@@ -1,7 +1,9 @@
 package supervisor
 
 import (
+	"net"
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -18,4 +20,32 @@ func possibleTCPClients(functions []manifest.Function) []string {
 	return functionNames(slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool {
 		return f.Spec.TCPOnly && len(f.Spec.DependsOn) == 0
 	}))
+}
+
+// drainEdges makes the edges finish their calls and close all but their TCP ports. An edge closes its admin listener
+// last. The wait also ends after the edges' grace period, or at a forced stop.
+func (s *stack) drainEdges() {
+	for _, edge := range s.edges {
+		edge.drainRequested.Send()
+	}
+	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
+	for _, edge := range s.edges {
+		for isListening(s.plan.address(edge.name, "admin")) {
+			select {
+			case <-gracePeriodEnded:
+				return
+			case <-s.opts.ForceStopCh:
+				return
+			case <-time.After(readyPollInterval):
+			}
+		}
+	}
+}
+
+func isListening(address string) bool {
+	conn, err := net.DialTimeout("tcp", address, readyRequestTimeout)
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
 }

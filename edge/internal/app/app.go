@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/signal"
 	"sync/atomic"
 	"time"
 
@@ -113,7 +114,8 @@ type App struct {
 	isStopping     atomic.Bool
 	serving        servingProbe
 	drainStartedAt atomic.Pointer[time.Time]
-	shutdown       chan struct{} // closed when the edge stops accepting requests
+	shutdown       chan struct{}  // closed when the edge stops accepting requests
+	drainSignal    chan os.Signal // requests a shutdown that leaves the TCP ports open
 }
 
 // Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
@@ -123,6 +125,10 @@ func Run(ctx context.Context, options Options, log *slog.Logger) error {
 		return err
 	}
 	defer a.Close()
+	if options.Drain.OnSignal {
+		notifyDrainSignal(a.drainSignal)
+		defer signal.Stop(a.drainSignal)
+	}
 	if err := a.Listen(ctx); err != nil {
 		return err
 	}
@@ -140,6 +146,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		recentAttempts:   &recent.AttemptLog{EdgeName: options.Name},
 		departedReplicas: deadpeer.NewDeparted(),
 		shutdown:         make(chan struct{}),
+		drainSignal:      make(chan os.Signal, 1),
 	}
 	a.projects = projects.New(options.Listen.ProjectsFile, a.log)
 	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}

@@ -1,14 +1,10 @@
 package app
 
 import (
-	"context"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
@@ -27,26 +23,6 @@ func (a *App) setUpPorts(calls *call.Handler) {
 		OnChange:    a.loadTracker.RequestFullReport,
 		Log:         a.log,
 	})
-}
-
-// startPorts serves the ports of functions and projects until closePorts is called, which returns once they are closed.
-// The task that it adds to servingTasks goes on until their TCP connections have drained.
-func (a *App) startPorts(ctx context.Context, servingTasks *errgroup.Group) (closePorts func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	closed := make(chan struct{})
-	servingTasks.Go(func() error {
-		var projectPorts sync.WaitGroup
-		projectPorts.Go(func() { a.projects.Run(ctx, a.servers.public) })
-		a.functionPorts.Run(ctx, a.portAddresses())
-		projectPorts.Wait()
-		close(closed)
-		a.functionPorts.Drain(a.options.Drain.Timeout)
-		return nil
-	})
-	return func() {
-		cancel()
-		<-closed
-	}
 }
 
 // portAddresses returns where the functions' ports are opened, and the addresses that they must not lead to. The

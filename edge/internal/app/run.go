@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,6 +23,10 @@ import (
 //     because scalers do not stop a replica that an edge with a live session is still calling.
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
+//
+// The drain signal starts the same steps, but leaves the TCP ports open. After step 4, the edge closes its admin
+// listener to show that its calls have ended, and serves those ports until ctx is done. A local stack stops its
+// applications meanwhile, because they have no other way to their databases.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.servers.public.Addr().String(), "internal", a.servers.internal.Addr().String(),
 		"admin", a.servers.admin.Addr().String())
@@ -37,6 +42,8 @@ func (a *App) Run(ctx context.Context) error {
 	defer stopReporting()
 
 	backgroundTasks, backgroundCtx := errgroup.WithContext(lifetimeCtx)
+	adminCtx, stopAdmin := context.WithCancel(backgroundCtx)
+	defer stopAdmin()
 	var servingTasks, deliveryTasks, reportingTasks errgroup.Group
 	goStopOnError := func(g *errgroup.Group, f func() error) {
 		g.Go(func() error {
@@ -49,6 +56,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	defer a.clusterEdge.Subscribe()()
 	a.startBackgroundTasks(backgroundCtx, backgroundTasks)
+	backgroundTasks.Go(func() error { return a.serveAdmin(adminCtx) })
 	a.proxyResolver.AwaitFirstAnswers(ctx)
 	if a.servers.worker.Addr() != nil {
 		goStopOnError(&servingTasks, func() error { return a.servers.worker.Run(servingCtx, time.Second) })
@@ -68,11 +76,18 @@ func (a *App) Run(ctx context.Context) error {
 	callerTimeout := a.options.Drain.callerTimeout()
 	goStopOnError(&servingTasks, func() error { return a.servers.public.Run(servingCtx, callerTimeout) })
 	goStopOnError(&servingTasks, func() error { return a.servers.internal.Run(servingCtx, callerTimeout) })
-	closePorts := a.startPorts(lifetimeCtx, &servingTasks)
+	closeProjectPorts := goUntilStopped(lifetimeCtx, func(ctx context.Context) { a.projects.Run(ctx, a.servers.public) })
+	closeFunctionPorts := goUntilStopped(lifetimeCtx, func(ctx context.Context) {
+		a.functionPorts.Run(ctx, a.portAddresses())
+	})
 
+	keepsTCPPorts := false
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
+	case <-a.drainSignal:
+		a.log.Info("stopping all but the TCP ports")
+		keepsTCPPorts = true
 	case <-backgroundCtx.Done():
 	}
 	a.retireConns()
@@ -80,7 +95,13 @@ func (a *App) Run(ctx context.Context) error {
 	a.functionPorts.Withdraw()
 	a.serving.outlastDelay(backgroundCtx, a.options.Drain.Delay)
 	a.drainStartedAt.Store(new(time.Now()))
-	closePorts()
+	closeProjectPorts()
+	if keepsTCPPorts {
+		a.functionPorts.CloseHTTPPorts()
+	} else {
+		closeFunctionPorts()
+		servingTasks.Go(func() error { a.functionPorts.Drain(a.options.Drain.Timeout); return nil })
+	}
 	close(a.shutdown)
 	stopServing()
 	backgroundTasks.Go(func() error { a.closeStandingConns(deliveringCtx); return nil })
@@ -88,6 +109,15 @@ func (a *App) Run(ctx context.Context) error {
 	a.eventPublisher.CloseWithin(a.remainingDrainTime())
 	stopDelivering()
 	err = errors.Join(err, deliveryTasks.Wait())
+	if keepsTCPPorts {
+		stopAdmin()
+		select {
+		case <-ctx.Done():
+		case <-backgroundCtx.Done():
+		}
+		closeFunctionPorts()
+		a.functionPorts.Drain(a.options.Drain.Timeout)
+	}
 	stopReporting()
 	_ = reportingTasks.Wait()
 	stopAll()
@@ -99,6 +129,17 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.log.Info("stopped")
 	return nil
+}
+
+// goUntilStopped calls run in a goroutine. stop cancels its context, and waits until it has returned.
+func goUntilStopped(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // startBackgroundTasks starts the components that run until ctx is done, after everything else has stopped.
@@ -120,7 +161,6 @@ func (a *App) startBackgroundTasks(ctx context.Context, tasks *errgroup.Group) {
 	if a.loadShedder != nil {
 		tasks.Go(func() error { return a.loadShedder.Run(ctx) })
 	}
-	tasks.Go(func() error { return a.serveAdmin(ctx) })
 	tasks.Go(func() error { a.proxyResolver.Run(ctx); return nil })
 }
 

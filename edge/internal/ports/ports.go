@@ -56,7 +56,9 @@ type Addresses struct {
 type Manager struct {
 	Options
 	grantsChanged notify.Signal
-	listeners     map[int]*listener // used only by Run
+	closeHTTP     chan chan struct{} // carries a channel that Run closes once the HTTP ports are closed
+	listeners     map[int]*listener  // used only by Run
+	isTCPOnly     bool               // used only by Run
 	ownAddresses  atomic.Pointer[ownAddresses]
 	status        status
 
@@ -81,6 +83,7 @@ func New(o Options) *Manager {
 	m := &Manager{
 		Options:       o,
 		grantsChanged: notify.NewSignal(),
+		closeHTTP:     make(chan chan struct{}),
 		listeners:     map[int]*listener{},
 		owners:        map[string]*replica.Function{},
 	}
@@ -115,12 +118,23 @@ func (m *Manager) Run(ctx context.Context, addresses Addresses) {
 			return
 		case <-m.grantsChanged:
 		case <-retry:
+		case closed := <-m.closeHTTP:
+			m.isTCPOnly = true
+			m.reconcile(ctx, addresses)
+			close(closed)
 		}
 		retry = nil
 		if !m.reconcile(ctx, addresses) {
 			retry = time.After(listenRetryInterval)
 		}
 	}
+}
+
+// CloseHTTPPorts makes Run serve only TCP ports, and returns when the others are closed. Run must be running.
+func (m *Manager) CloseHTTPPorts() {
+	closed := make(chan struct{})
+	m.closeHTTP <- closed
+	<-closed
 }
 
 // Drain waits up to timeout for the TCP connections to end, and closes those that remain. Call it after Run.
@@ -134,6 +148,9 @@ func (m *Manager) Drain(timeout time.Duration) {
 // reconcile makes the listeners match the grants. It returns false if a port could not be opened.
 func (m *Manager) reconcile(ctx context.Context, addresses Addresses) (complete bool) {
 	served, failed := planListeners(m.currentGrants(), m.Allowed, addresses.OwnPorts)
+	if m.isTCPOnly {
+		maps.DeleteFunc(served, func(_ int, g grant) bool { return !g.port.TCP })
+	}
 	m.closeListenersExcept(served)
 	// This comes before any port is opened, so that the first connection cannot loop.
 	m.ownAddresses.Store(newOwnAddresses(addresses, maps.Keys(served), m.ownAddresses.Load()))
