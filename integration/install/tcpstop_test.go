@@ -1,10 +1,14 @@
 package install
 
 import (
+	"bufio"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
@@ -114,4 +118,39 @@ jobs:
 	if got, want := readEventLog(up.dir), "job got OK"; !strings.Contains(got, want) {
 		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
+}
+
+func TestStopLetsQueryFinishOnServerWithDependency(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server")
+	port := unusedPort(t)
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  shop: {command: slimfaas files .}
+  store:
+    command: redis-server --bind 127.0.0.1 --port {port}
+    annotations: {SlimFaas/Listen: %d/tcp, SlimFaas/DependsOn: shop}
+`, port),
+	}))
+	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	harness.Must(t, err)
+	defer conn.Close()
+	harness.Must(t, conn.SetDeadline(time.Now().Add(waitTimeout)))
+	replies := bufio.NewReader(conn)
+	wantReply := func(want string) {
+		if got, err := replies.ReadString('\n'); strings.TrimSpace(got) != want {
+			t.Errorf("reply = %q (%v), want %q", got, err, want)
+		}
+	}
+	_, err = io.WriteString(conn, "PING\r\nBLPOP nothing 4\r\n")
+	harness.Must(t, err)
+	wantReply("+PONG")
+	var query sync.WaitGroup
+	query.Go(func() {
+		defer conn.Close()
+		wantReply("*-1") // the timeout of BLPOP
+	})
+	up.runCLI("down")
+	query.Wait()
 }

@@ -32,7 +32,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // tlsEnvVar, true or false, overrides the manifest's cluster.tls.
@@ -426,7 +425,7 @@ func (s *stack) stopEdgesAndScalers() {
 		s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
 		clients := possibleTCPClients(functions)
 		s.fleet.RefuseCalls(clients)
-		s.fleet.HaltWithin(clients, max(wire.RemovalDrainTimeout, s.plan.durationSetting("EDGE_DRAIN")))
+		s.fleet.Halt(clients)
 		shutdownAll(s.takeProcesses()) // afterwards, because the functions may need them
 	}
 	shutdownAll(s.edges)

@@ -74,7 +74,7 @@ type workload struct {
 	// waitingForOldReplicas is set while all replicas are shutting down. No new replica starts until they are
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
-	haltDeadline          time.Time // when the drain for its removal or replacement ends; zero unless it is halted
+	leavingSince          time.Time // when its removal or replacement began, or zero
 	refusesCalls          bool      // see RefuseCalls
 
 	portNotice portNotice
@@ -240,7 +240,7 @@ func (f *Fleet) setDesiredReplicas(w *workload, n int, preferredToStop []string)
 // startMissingReplicas starts replicas until the desired number is reached. f.mu must be held.
 func (f *Fleet) startMissingReplicas(w *workload) {
 	w.waitingForOldReplicas = w.waitingForOldReplicas && len(w.replicas) > 0
-	if w.waitingForOldReplicas || !w.haltDeadline.IsZero() || f.stopping {
+	if w.waitingForOldReplicas || !w.leavingSince.IsZero() || f.stopping {
 		return
 	}
 	for index, active := 0, len(w.activeReplicas()); active < w.desiredReplicas; index++ {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/localapi"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Add adds functions to a running fleet (the set of functions whose replicas run as local processes), either
@@ -44,7 +43,7 @@ func (f *Fleet) Functions() (functions []manifest.Function) {
 // edges close their standing connections and their last requests can make calls. It then announces the removal, and
 // calls waitUnpublished to wait until the edges know of it.
 func (f *Fleet) Remove(names []string, waitUnpublished func()) {
-	removed := f.halt(names, wire.RemovalDrainTimeout)
+	removed := f.halt(names)
 	f.mu.Lock()
 	for _, w := range removed {
 		f.unpublish(w)
@@ -60,10 +59,7 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 
 // Halt drains and stops functions, each before those that it depends on. No replica starts until they are passed to
 // Replace or Remove, so their new requests wait.
-func (f *Fleet) Halt(names []string) { f.halt(names, wire.RemovalDrainTimeout) }
-
-// HaltWithin is like Halt, but gives open requests drainTimeout to finish.
-func (f *Fleet) HaltWithin(names []string, drainTimeout time.Duration) { f.halt(names, drainTimeout) }
+func (f *Fleet) Halt(names []string) { f.halt(names) }
 
 // RefuseCalls makes the edges refuse calls to functions that will not start again, once no replica serves them. A
 // stopping program whose call was held instead would be killed before it has saved its state.
@@ -83,7 +79,7 @@ func (f *Fleet) Resume(names []string) {
 	var halted []manifest.Function
 	f.mu.Lock()
 	for _, name := range names {
-		if w := f.workloads[name]; w != nil && !w.haltDeadline.IsZero() {
+		if w := f.workloads[name]; w != nil && !w.leavingSince.IsZero() {
 			halted = append(halted, w.fn)
 		}
 	}
@@ -93,12 +89,12 @@ func (f *Fleet) Resume(names []string) {
 	}
 }
 
-func (f *Fleet) halt(names []string, drainTimeout time.Duration) (halted []*workload) {
+func (f *Fleet) halt(names []string) (halted []*workload) {
 	f.mu.Lock()
 	for _, name := range names {
 		if w := f.workloads[name]; w != nil {
 			halted = append(halted, w)
-			w.haltDeadline = time.Now().Add(drainTimeout)
+			w.leavingSince = time.Now()
 		}
 	}
 	f.mu.Unlock()

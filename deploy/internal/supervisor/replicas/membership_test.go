@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -54,22 +53,5 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	other.Name = fixture.functionName
 	if err := fixture.fleet.Add([]manifest.Function{other}); err != nil {
 		t.Errorf("coming back: %v", err)
-	}
-}
-
-func TestHaltWithinExtendsTheDrain(t *testing.T) {
-	t.Parallel()
-	fixture := newFixture(t, func(*manifest.Function, *Options) {})
-	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
-		t.Fatal(err)
-	}
-	fixture.waitFor("ready", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalReady)) > 0 })
-	fixture.fleet.mu.Lock()
-	r := fixture.fleet.workloads[fixture.functionName].replicas[0]
-	fixture.fleet.mu.Unlock()
-
-	fixture.fleet.HaltWithin([]string{fixture.functionName}, time.Hour) // returns at once, because no call is open
-	if got := r.drainTimeout.Round(time.Hour); got != time.Hour {
-		t.Errorf("drain timeout of the replica = %v, want about 1h", r.drainTimeout)
 	}
 }

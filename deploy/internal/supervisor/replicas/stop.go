@@ -82,7 +82,7 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 			}
 			for _, r := range w.activeReplicas() {
 				if !f.stopping { // otherwise the edges have already finished their calls
-					r.drainTimeout = max(time.Until(w.haltDeadline), wire.WatchDrainTimeout)
+					r.drainTimeout = max(wire.RemovalDrainTimeout-time.Since(w.leavingSince), wire.WatchDrainTimeout)
 					r.status.AwaitsDisconnect = true
 					r.status.Leaving = true
 				}
