@@ -213,7 +213,7 @@ func (g *GuardedTransport) AppendEntries(
 // checkStorageFailure returns an error if the follower's log matches req, but it could not store the entries, as with
 // an exhausted disk quota.
 //
-// The library takes every rejection for a mismatch, and goes back by one entry each time. In the end it sends a snapshot
+// The library takes every rejection for a mismatch, and goes back by one entry each time. Finally it sends a snapshot
 // that is older than the follower's log. The follower then deletes entries that it has acknowledged, and rejects all
 // later ones (hashicorp/raft #697). After an error, the library repeats the same request instead.
 func checkStorageFailure(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
