@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"context"
 	"net"
 	"slices"
 	"time"
@@ -45,7 +46,8 @@ func (s *stack) drainEdges() {
 }
 
 func isListening(address string) bool {
-	conn, err := net.DialTimeout("tcp", address, readyRequestTimeout)
+	dialer := net.Dialer{Timeout: readyRequestTimeout}
+	conn, err := dialer.DialContext(context.Background(), "tcp", address) // the stack's context is already done
 	if err == nil {
 		_ = conn.Close()
 	}
