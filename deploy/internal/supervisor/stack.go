@@ -134,8 +134,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	o.Log.Info("stopped")
 	if o.Manifest.State.Ephemeral && err == nil {
-		// false keeps the logs, port assignments and secrets.
-		err = state.deleteData(false)
+		err = state.deleteData()
 	}
 	return err
 }
@@ -183,10 +182,15 @@ func (s *stack) serve(ctx context.Context, token string) error {
 
 // prepareStateDir deletes old data if the options ask for that, and creates the subdirectories and secrets.
 func prepareStateDir(state stateDir, o Options) error {
-	if o.Clean || o.Manifest.State.Ephemeral {
-		if err := state.deleteData(o.Clean); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case o.Clean:
+		err = state.deleteAll()
+	case o.Manifest.State.Ephemeral:
+		err = state.deleteData()
+	}
+	if err != nil {
+		return err
 	}
 	// Nodes is the number of queue processes.
 	if err := state.checkNodeCount(o.Manifest.Cluster.Nodes); err != nil {

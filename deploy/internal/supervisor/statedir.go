@@ -100,20 +100,27 @@ func (s stateDir) createDirs(queueNodeCount int) error {
 	return nil
 }
 
-// deleteData removes the queue's data, the results of job runs and the list of paused functions. If
-// deleteEverything is set, it also removes logs, port assignments, the discovery cache and secrets.
-func (s stateDir) deleteData(deleteEverything bool) error {
-	names, err := filepath.Glob(s.path("queue-[0-9]*"))
+// deleteData removes the queue's data, the results of job runs and the list of paused functions.
+func (s stateDir) deleteData() error {
+	queueDirs, err := filepath.Glob(s.path("queue-[0-9]*"))
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
-	names = append(names, s.path("runs"), s.path(holds.PausedFile))
-	if deleteEverything {
-		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryCacheFile), s.path("prometheus.json"),
-			s.path("secrets"))
+	return removeAll(append(queueDirs, s.path("runs"), s.path(holds.PausedFile))...)
+}
+
+// deleteAll removes what deleteData does, and also logs, port assignments, the discovery cache and secrets.
+func (s stateDir) deleteAll() error {
+	if err := s.deleteData(); err != nil {
+		return err
 	}
-	for _, name := range names {
-		if err := os.RemoveAll(name); err != nil {
+	return removeAll(s.path("logs"), s.path("ports.json"), s.path(discoveryCacheFile), s.path("prometheus.json"),
+		s.path("secrets"))
+}
+
+func removeAll(paths ...string) error {
+	for _, path := range paths {
+		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("emptying the state: %w", err)
 		}
 	}
