@@ -154,3 +154,82 @@ functions:
 	up.runCLI("down")
 	query.Wait()
 }
+
+// storeClient is a server that keeps a connection to Redis, through which it saves its state when it is asked to stop.
+// It waits first, so that a Redis that is stopped at the same time is gone. Its arguments are the two ports.
+const storeClient = `const net = require('node:net')
+const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+function connect() {
+  const store = net.connect(process.argv[3], '127.0.0.1').on('error', () => setTimeout(connect, 50))
+  store.on('connect', () => {
+    log('server connected')
+    net.createServer(c => c.on('error', () => {}).resume()).listen(process.argv[2], '127.0.0.1')
+    store.on('data', reply => (log('server got ' + reply), process.exit())).on('close', () => process.exit())
+    process.on('SIGTERM', () => setTimeout(() => store.write('SET state saved\r\n'), 500))
+  })
+}
+connect()
+`
+
+func TestStoreOutlastsTheTCPServerThatUsesIt(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "node")
+	const manifest = `
+functions:
+  server:
+    command: [node, server.js, "{port}", "%[2]d"]
+    health: {tcp: true}
+    annotations:
+      SlimFaas/Listen: %[1]d/tcp
+`
+	for name, store := range map[string]string{
+		"dependency": `      SlimFaas/DependsOn: store
+  store: {command: "redis-server --bind 127.0.0.1 --port %[2]d", annotations: {SlimFaas/Port: "%[2]d"}}`,
+		"dependency with a TCP port": `      SlimFaas/DependsOn: store
+  store: {command: "redis-server --bind 127.0.0.1 --port {port}", annotations: {SlimFaas/Listen: %[2]d/tcp}}`,
+		"process": `processes:
+  store: {command: "redis-server --bind 127.0.0.1 --port %[2]d"}`,
+	} {
+		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
+			t.Run(name+", "+projects, func(t *testing.T) {
+				m := Machine{Command: localCommands(t)}
+				if hasNeighbor {
+					m.Up(t, writeApp(t, "blog", map[string]string{"index.html": "ok"}))
+				}
+				up := m.Up(t, writeApp(t, "shop", map[string]string{
+					"server.js":           storeClient,
+					"slimfaas.local.yaml": fmt.Sprintf(manifest+store, unusedPort(t), unusedPort(t)),
+				}))
+				up.runCLI("wake", "server", "--wait", waitTimeout.String())
+				up.awaitEvent("server connected", 1)
+				up.runCLI("down")
+				if got, want := readEventLog(up.dir), "server got +OK"; !strings.Contains(got, want) {
+					t.Errorf("events = %q, want them to contain %q", got, want)
+				}
+			})
+		}
+	}
+}
+
+func TestStopLetsQueryOfJobRunFinish(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "redis-cli")
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		// With -r, redis-cli repeats a command on one connection.
+		"migrate.sh": `redis-cli -p $1 -r 5 -i 1 incr steps | while read -r n; do echo "step $n" >>events.log; done`,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  store:
+    command: redis-server --bind 127.0.0.1 --port {port}
+    annotations: {SlimFaas/Listen: %[1]d/tcp}
+jobs:
+  migrate: {command: [sh, migrate.sh, "%[1]d"]}
+`, unusedPort(t)),
+	}))
+	up.runCLI("run", "migrate")
+	up.awaitEvent("step 1", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "step 5"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
+	}
+}

@@ -27,6 +27,7 @@ func (s *stack) startProcess(proc manifest.Process, port int, projectURL func() 
 		return s.processSpec(proc, port, cmp.Or(projectURL(), s.url))
 	})
 	r.isHelper = true
+	r.port = port
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
 		// The owner tells the user which process a message is about.
 		switch owner := notice.ProcessOwner(proc.Name); {

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -55,7 +56,10 @@ type restarter struct {
 	failure        string
 	recoveryUptime time.Duration
 
+	port          int // the port of a helper's manifest entry; 0 if none
 	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
+
+	running atomic.Pointer[process.Process] // nil between two runs
 
 	stopCh chan struct{}  // closed by shutdown
 	runWG  sync.WaitGroup // waits for run
@@ -135,6 +139,8 @@ func (r *restarter) runOnce(exitCount int) (reason string, failed, stopped bool)
 	if err != nil {
 		return err.Error(), true, false
 	}
+	r.running.Store(p)
+	defer r.running.Store(nil)
 	if !r.awaitExit(p) {
 		p.Stop(r.forceStopCh)
 		r.failure = ""

@@ -16,7 +16,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -407,9 +406,12 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 	}
 	<-ctx.Done()
 	s.opts.Log.Info("stopping")
-	s.stopEdgesAndScalers()
+	// The edges go first, so that no new call arrives and the running ones finish.
+	processes := s.stopBehindOpenTCPPorts()
+	shutdownAll(s.edges)
+	shutdownAll(s.scalers)
 	stopAPI()
-	processes := s.takeProcesses()
+	processes = append(processes, s.takeProcesses()...)
 	wg.Go(func() { shutdownAll(processes) })
 	wg.Go(s.jobRunner.Stop)
 	s.fleet.Stop()
@@ -419,21 +421,6 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 		return cause
 	}
 	return nil
-}
-
-// stopEdgesAndScalers stops the edges first, so that no new call arrives and the running ones finish. Only their TCP
-// ports outlast the possible clients, which have no other way to their database.
-func (s *stack) stopEdgesAndScalers() {
-	if functions := s.fleet.Functions(); slices.ContainsFunc(functions, hasTCPPort) {
-		s.drainEdges()
-		s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
-		clients := possibleTCPClients(functions)
-		s.fleet.RefuseCalls(clients)
-		s.fleet.Halt(clients)
-		shutdownAll(s.takeProcesses()) // afterwards, because the functions may need them
-	}
-	shutdownAll(s.edges)
-	shutdownAll(s.scalers)
 }
 
 // takeProcesses returns the long-running processes, which the caller must stop. No project can add one afterwards.

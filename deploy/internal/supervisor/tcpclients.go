@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -15,14 +16,80 @@ func hasTCPPort(f manifest.Function) bool {
 	return slices.ContainsFunc(f.Spec.Listen, func(port function.ListenPort) bool { return port.TCP })
 }
 
-// possibleTCPClients names the functions that may need a TCP server, such as a database, to save their state. One with
-// a TCP port of its own is left out, because its connections must first be drained.
-func possibleTCPClients(functions []manifest.Function) []string {
-	return functionNames(slices.DeleteFunc(slices.Clone(functions), hasTCPPort))
+// stopBehindOpenTCPPorts does nothing in a stack without TCP ports. Otherwise it drains the edges, and stops the
+// user's programs while those ports are still open, because they are the only way to a database. It returns the
+// processes that it has taken and not stopped.
+func (s *stack) stopBehindOpenTCPPorts() (remainingProcesses []*restarter) {
+	functions := s.fleet.Functions()
+	if !slices.ContainsFunc(functions, hasTCPPort) {
+		return nil
+	}
+	s.drainEdges()
+	s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
+	clients := possibleTCPClients(functions)
+	s.fleet.RefuseCalls(clients)
+	s.fleet.Halt(clients)
+	remainingProcesses = stopClientProcesses(s.takeProcesses()) // afterwards, because the functions may need them
+	s.fleet.RefuseCalls(functionNames(functions))
+	s.fleet.Stop()
+	return remainingProcesses
 }
 
-// drainEdges makes the edges finish their calls and close all but their TCP ports. An edge closes its admin listener
-// last. The wait also ends after the edges' grace period, or at a forced stop.
+// possibleTCPClients names the functions that may need a TCP server, such as a database, to save their state, and
+// that can stop before it. Those with a TCP port, and all that they depend on, are left out.
+func possibleTCPClients(functions []manifest.Function) []string {
+	isServer := map[string]bool{}
+	var markServer func(name string)
+	markServer = func(name string) {
+		i := slices.IndexFunc(functions, func(f manifest.Function) bool { return f.Name == name })
+		if i < 0 || isServer[name] {
+			return
+		}
+		isServer[name] = true
+		for _, dependency := range functions[i].Spec.DependsOn {
+			markServer(dependency)
+		}
+	}
+	for _, f := range functions {
+		if hasTCPPort(f) {
+			markServer(f.Name)
+		}
+	}
+	return slices.DeleteFunc(functionNames(functions), func(name string) bool { return isServer[name] })
+}
+
+// stopClientProcesses stops the processes that serve no connection, and returns the others. One of those, such as a
+// tunnel or a database, may be the backend of a TCP server, so it must outlast that server.
+func stopClientProcesses(processes []*restarter) (servers []*restarter) {
+	var clients []*restarter
+	for _, r := range processes {
+		if r.servesConnection() {
+			servers = append(servers, r)
+		} else {
+			clients = append(clients, r)
+		}
+	}
+	shutdownAll(clients)
+	return servers
+}
+
+// servesConnection reports whether a connection is open to the process's declared port, or to one on which it listens.
+func (r *restarter) servesConnection() bool {
+	p := r.running.Load()
+	if p == nil {
+		return false
+	}
+	if r.port != 0 && ports.HasConnections(r.port) { // a container engine may listen for it
+		return true
+	}
+	listeners, _ := ports.ListListeners() // after an error, the process counts as a client
+	return slices.ContainsFunc(ports.SocketsHeldBy(p.TreePIDs(false), listeners), func(s ports.Socket) bool {
+		return ports.HasConnections(s.Port)
+	})
+}
+
+// drainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.
+// An edge closes its admin listener last. The wait also ends after the edges' grace period, or at a forced stop.
 func (s *stack) drainEdges() {
 	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
 	for {

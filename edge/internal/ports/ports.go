@@ -62,7 +62,8 @@ type Manager struct {
 	ownAddresses  atomic.Pointer[ownAddresses]
 	status        status
 
-	tcpConns      sync.WaitGroup
+	tcpConnCount  atomic.Int64
+	tcpConnEnded  notify.Signal
 	tcpCtx        context.Context // ends when the drain times out
 	abortTCP      context.CancelFunc
 	addressWaiter addresswait.Waiter
@@ -84,6 +85,7 @@ func New(o Options) *Manager {
 		Options:       o,
 		grantsChanged: notify.NewSignal(),
 		closeHTTP:     make(chan chan struct{}),
+		tcpConnEnded:  notify.NewSignal(),
 		listeners:     map[int]*listener{},
 		owners:        map[string]*replica.Function{},
 	}
@@ -142,7 +144,18 @@ func (m *Manager) Drain(timeout time.Duration) {
 	defer m.abortTCP()
 	timer := time.AfterFunc(timeout, m.abortTCP)
 	defer timer.Stop()
-	m.tcpConns.Wait()
+	m.AwaitIdle(context.Background())
+}
+
+// AwaitIdle waits until no TCP connection is open, or ctx is done. Only one goroutine at a time may call it or Drain.
+func (m *Manager) AwaitIdle(ctx context.Context) {
+	for m.tcpConnCount.Load() > 0 {
+		select {
+		case <-m.tcpConnEnded:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // reconcile makes the listeners match the grants. It returns false if a port could not be opened.
@@ -224,7 +237,12 @@ func (m *Manager) openListener(ctx context.Context, host string, g grant) error 
 // serve passes on a new connection without waiting for it.
 func (m *Manager) serve(c *net.TCPConn, g *grant) {
 	if g.port.TCP {
-		m.tcpConns.Go(func() { m.serveTCP(c, g) })
+		m.tcpConnCount.Add(1)
+		go func() {
+			m.serveTCP(c, g)
+			m.tcpConnCount.Add(-1)
+			m.tcpConnEnded.Send()
+		}()
 	} else {
 		m.HTTPServer.Adopt(c, &httpapi.PortConn{Function: g.function.Name(), Number: g.port.Number})
 	}
