@@ -68,6 +68,7 @@ type call struct {
 
 	responseDeadline time.Time    // for the response header; zero if none
 	sendMu           sync.Mutex   // held by Send, which Close interrupts
+	isUpload         bool         // counts in conn.openUploads; guarded by sendMu
 	requestStarted   atomic.Bool  // at least the start of the request was queued for writing
 	requestComplete  atomic.Bool  // the end of the request was queued for writing too
 	uploadedBytes    atomic.Int64 // how much of a streamed request body has been read
@@ -220,6 +221,9 @@ func (ca *call) startSyncCall(request protocol.Request, body []byte, hasFullBody
 	}
 	if hasFullBody {
 		frames = append(frames, ca.newFrame(protocol.RequestEnd, nil))
+	} else {
+		ca.isUpload = true
+		ca.conn.countUploads(1)
 	}
 	ca.requestStarted.Store(true)
 	ca.requestComplete.Store(hasFullBody)
@@ -423,12 +427,18 @@ func (ca *call) endExchange(sendCancel bool) {
 	ca.sendMu.Lock()
 	defer ca.sendMu.Unlock()
 	ca.conn.abandonCall(ca, sendCancel)
+	if ca.isUpload {
+		ca.conn.countUploads(-1)
+	}
 }
 
 // abandonCall frees the slot of a call that the edge has ended but the worker has not: immediately if nothing
 // was sent to the worker, and otherwise after abandonedCallGracePeriod.
 func (c *conn) abandonCall(ca *call, sendCancel bool) {
 	if c.findCall(ca.id, ca.kind) != ca {
+		if ca.isUpload && !ca.requestComplete.Load() { // the worker has responded, but holds the body until its end
+			c.writer.send(ca.newFrame(protocol.Cancel, nil))
+		}
 		return
 	}
 	if !ca.requestStarted.Load() {

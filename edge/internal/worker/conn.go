@@ -71,6 +71,7 @@ type conn struct {
 	session      uint64           // the edge's queue session when the worker was registered; 0 if none yet
 	activeCalls  map[string]*call // calls that hold a slot, by the ID that the worker sees
 	waitingCalls []*call          // calls that wait for a slot, oldest first
+	openUploads  int              // sync calls with a streamed body that the edge has not ended, with or without a slot
 	stateChanged chan struct{}    // closed by the next dispatchWaitingCallsLocked; nil if nobody waits
 	drainTimer   *time.Timer      // runs forceDrain after Options.DrainTimeout
 }
@@ -164,10 +165,11 @@ func (c *conn) dispatchWaitingCallsLocked() {
 		}
 		ca.slotGranted <- accepted
 	}
-	if c.phase == phaseFinishing && len(c.activeCalls) == 0 {
+	isIdle := len(c.activeCalls) == 0 && c.openUploads == 0
+	if c.phase == phaseFinishing && isIdle {
 		c.stopEventsLocked() // or a steady flow of them could keep the backlog from emptying
 	}
-	if c.phase == phaseDraining && len(c.activeCalls) == 0 && c.backlogBytes.Load() == 0 {
+	if c.phase == phaseDraining && isIdle && c.backlogBytes.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "please reconnect")
 	}
 }
@@ -181,6 +183,15 @@ func (c *conn) releaseCall(ca *call) {
 	} else if i := slices.Index(c.waitingCalls, ca); i >= 0 {
 		c.waitingCalls = slices.Delete(c.waitingCalls, i, i+1)
 	}
+	c.dispatchWaitingCallsLocked()
+}
+
+// countUploads changes the number of open uploads. A drain waits for them, because a handler may respond first and
+// read afterwards.
+func (c *conn) countUploads(delta int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.openUploads += delta
 	c.dispatchWaitingCallsLocked()
 }
 

@@ -149,9 +149,10 @@ func (e *testEdge) awaitNoLeaks() {
 // test calls respond.
 type fakeWorker struct {
 	ws       *websocket.Conn
-	conn     *conn              // the edge's side; set by awaitRegistration
-	requests chan workerRequest // closed when the connection ends
-	readErr  error              // why it ended; set before requests is closed
+	conn     *conn                   // the edge's side; set by awaitRegistration
+	requests chan workerRequest      // closed when the connection ends
+	bodyEnds chan protocol.FrameType // the frames that end the body of a sync call, as far as they fit
+	readErr  error                   // why it ended; set before requests is closed
 	writeMu  sync.Mutex
 }
 
@@ -169,7 +170,7 @@ func (e *testEdge) dialWorker(slots int) (*fakeWorker, error) {
 	}
 	e.t.Cleanup(func() { _ = ws.Close() })
 	ws.SetPingHandler(func(string) error { return nil })
-	w := &fakeWorker{ws: ws, requests: make(chan workerRequest, 1024)}
+	w := &fakeWorker{ws: ws, requests: make(chan workerRequest, 1024), bodyEnds: make(chan protocol.FrameType, 1)}
 	w.sendText(protocol.Register, `{"functionName":"f","configuration":{"numberParallelRequestPerPod":%d}}`, slots)
 	return w, nil
 }
@@ -218,6 +219,12 @@ func (w *fakeWorker) readLoop() {
 			if frame.Type == protocol.RequestStart {
 				_ = json.Unmarshal(data[protocol.FrameHeaderSize:], &request)
 				w.requests <- workerRequest{kindSync, frame.ID, request.Path}
+			}
+			if frame.Type == protocol.RequestEnd || frame.Type == protocol.Cancel {
+				select {
+				case w.bodyEnds <- frame.Type:
+				default:
+				}
 			}
 			continue
 		}
