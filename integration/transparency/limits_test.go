@@ -66,13 +66,13 @@ var limits = map[string]limit{
 	"call.startupGracePeriod":          {probe: in(justWoken, lateResponse)},
 
 	// The replica's connection.
-	"upstream.idleConnTimeout":    {probe: idleConnection},
-	"upstream.maxIdlePerAddress":  {probe: simultaneous, engines: onlyLoop},
-	"proxy.maxBoundConns":         {probe: withLogin(simultaneous), engines: onlyHTTP2},
-	"upstream.uploadStallTimeout": {probe: withLogin(lateIgnoredBody)},
-	"replica.uncapThreshold":      {probe: simultaneous},
-	"upstream.closeGracePeriod":   {probe: idleConnection},
-	"proxy.maxStaleConns":         {probe: staleConnections, engines: onlyHTTP1},
+	"upstream.idleConnTimeout":       {probe: idleConnection},
+	"upstream.maxIdlePerAddress":     {probe: simultaneous, engines: onlyLoop},
+	"proxy.maxBoundConns":            {probe: withLogin(simultaneous), engines: onlyHTTP2},
+	"upstream.challengeStallTimeout": {probe: withLogin(lateIgnoredBody)},
+	"replica.uncapThreshold":         {probe: simultaneous},
+	"upstream.closeGracePeriod":      {probe: idleConnection},
+	"proxy.maxStaleConns":            {probe: staleConnections, engines: onlyHTTP1},
 
 	// A replica whose accept backlog is full.
 	"eventloop.connectTimeout":        {probe: fullBacklog, isSingle: true},
@@ -99,6 +99,7 @@ var limits = map[string]limit{
 	"EDGE_CALLER_IDLE_TIMEOUT":            {probe: pausedUpload, protection: "slow upload"},
 	"bodyrate.MinBytesPerSecond":          {probe: slowUpload(512), protection: "slow upload"},
 	"proxy.maxDiscardBytes":               {probe: ignoredBody},
+	"upstream.uploadStallTimeout":         {probe: lateIgnoredBody},
 	"proxy.bodyDrainTimeout":              {probe: lateIgnoredBody},
 	"proxy.readerStopTimeout":             {probe: lateIgnoredBody},
 	"proxy.serverDiscardTimeout":          {probe: lateIgnoredBody},

@@ -199,5 +199,5 @@ func (x *exchange) awaitUploadAfterChallenge(resp *http.Response) {
 		!header.HasConnectionLogin(x.inbound.Header) {
 		return
 	}
-	upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
+	upstream.AwaitChallengedUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
 }

@@ -6,8 +6,13 @@ import (
 	"time"
 )
 
-// uploadStallTimeout is how long an upload may make no progress once the replica has responded.
-const uploadStallTimeout = time.Second
+// uploadStallTimeout is how long an upload may make no progress once the replica has acknowledged it. A write to a
+// full socket blocks until a third of its buffer, which can hold 4 MB, has been read, so even a steady reader causes
+// long pauses.
+const uploadStallTimeout = 15 * time.Second
+
+// challengeStallTimeout is the same limit after an authentication challenge, where no data can be lost.
+const challengeStallTimeout = time.Second
 
 // UploadOutlivesResponse reports whether the rest of a request body must still be sent after the end of resp. A handler
 // may acknowledge a request first, and read it afterwards. A body of unknown length is excluded, because it may go on
@@ -19,12 +24,21 @@ func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
 
 // AwaitUpload waits until done is closed, or progress has stopped growing.
 func AwaitUpload(done <-chan struct{}, progress *atomic.Int64) {
+	awaitProgress(done, progress, uploadStallTimeout)
+}
+
+// AwaitChallengedUpload is like AwaitUpload for a body that the caller will send again.
+func AwaitChallengedUpload(done <-chan struct{}, progress *atomic.Int64) {
+	awaitProgress(done, progress, challengeStallTimeout)
+}
+
+func awaitProgress(done <-chan struct{}, progress *atomic.Int64, stallTimeout time.Duration) {
 	for {
 		before := progress.Load()
 		select {
 		case <-done:
 			return
-		case <-time.After(uploadStallTimeout):
+		case <-time.After(stallTimeout):
 		}
 		if progress.Load() == before {
 			return

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -125,7 +126,7 @@ func runExchange(
 	if err != nil {
 		return true, err
 	}
-	trackedBody := &eofTracker{Reader: resp.Body, sawEOF: resp.Body == http.NoBody}
+	trackedBody := &eofTracker{Reader: resp.Body, upload: bodyUpload, sawEOF: resp.Body == http.NoBody}
 	if !trackedBody.sawEOF {
 		resp.Body = trackedBody
 	}
@@ -144,6 +145,7 @@ type upload struct {
 	done          chan struct{}
 	sentWholeBody bool  // valid once done is closed
 	readErr       error // likewise
+	writeErr      error // likewise
 	bytesRead     atomic.Int64
 	isReading     atomic.Bool // the upload is waiting for the body's source, not for the function
 }
@@ -162,7 +164,7 @@ func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
 		if readErr != nil {
 			_ = exchange.Close() // let the function see that the request was truncated
 		}
-		u.readErr = readErr
+		u.readErr, u.writeErr = readErr, writeErr
 		u.sentWholeBody = readErr == nil && writeErr == nil
 	}()
 	return u
@@ -212,6 +214,22 @@ func (u *upload) wait(ctx context.Context) error {
 	}
 }
 
+// explainEOF returns the cause of a response that has broken off with err. The kernel reports a reset only once, so
+// the reader sees an EOF if the upload has met the reset first.
+func (u *upload) explainEOF(err error) error {
+	if u == nil || u.isReading.Load() {
+		return err
+	}
+	select {
+	case <-u.done:
+		if errors.Is(u.writeErr, syscall.ECONNRESET) {
+			return u.writeErr
+		}
+	case <-time.After(uploadStallTimeout):
+	}
+	return err
+}
+
 // stop ends the upload and waits for it. The exchange must already be closed.
 func (u *upload) stop() {
 	if u != nil {
@@ -223,12 +241,16 @@ func (u *upload) stop() {
 // eofTracker is a response body that records whether it was read to its end.
 type eofTracker struct {
 	io.Reader
+	upload *upload
 	sawEOF bool
 }
 
 func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
 	e.sawEOF = e.sawEOF || err == io.EOF // Read returns io.EOF unwrapped
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = e.upload.explainEOF(err)
+	}
 	return n, err
 }
 

@@ -1,23 +1,26 @@
 package upstream
 
 import (
+	"errors"
 	"io"
 	"net"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 )
 
 func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const readingTime = 5 * time.Second
+		const readingTime = 2 * uploadStallTimeout
 		edge, function := net.Pipe()
 		startedAt := time.Now()
-		_ = edge.SetDeadline(startedAt.Add(time.Minute))
+		_ = edge.SetDeadline(startedAt.Add(time.Hour))
 		go func() {
 			for time.Since(startedAt) < readingTime {
 				_, _ = io.CopyN(io.Discard, function, 256<<10)
-				time.Sleep(300 * time.Millisecond)
+				time.Sleep(4 * time.Second) // as a full socket buffer makes a reader of 350 kB/s appear
 			}
 		}()
 		u := startUpload(t.Context(), &Conn{Conn: edge}, Body{Size: 8 << 20, Bytes: make([]byte, 8<<20)})
@@ -30,4 +33,29 @@ func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 			t.Errorf("wait took %v, want %v", got, want)
 		}
 	})
+}
+
+// unwritableConn fails each write with err.
+type unwritableConn struct {
+	net.Conn
+	err error
+}
+
+func (c unwritableConn) Write([]byte) (int, error) { return 0, c.err }
+
+// After a FIN, the write gets EPIPE instead, and the response has lost nothing to the reset.
+func TestResponseReportsResetThatItsUploadMetFirst(t *testing.T) {
+	for writeErr, want := range map[error]error{
+		syscall.ECONNRESET: syscall.ECONNRESET,
+		syscall.EPIPE:      io.ErrUnexpectedEOF,
+	} {
+		edge, _ := net.Pipe()
+		conn := &Conn{Conn: unwritableConn{edge, writeErr}}
+		u := startUpload(t.Context(), conn, Body{Size: 1 << 20, Bytes: make([]byte, 1<<20)})
+		<-u.done
+		_, err := io.ReadAll(&eofTracker{Reader: iotest.ErrReader(io.ErrUnexpectedEOF), upload: u})
+		if !errors.Is(err, want) {
+			t.Errorf("error of the response after a write with %q = %v, want %v", writeErr, err, want)
+		}
+	}
 }
