@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -111,6 +112,7 @@ type leaderTerm struct {
 	vanishedRuns          map[string]bool      // by name: started runs that the orchestrator lacked in the last pass
 	waits                 []*wire.JobWait      // as of the last pass, for the queue
 	runSpecs              map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
+	knownDependencies     map[[16]byte]int     // by queued run: how many of its dependencies have existed at one time
 	calendar              job.Calendar
 	scheduleCursor        uint64                  // position of the last schedule read from the queue
 	loadedUnixMs          int64                   // the clock at the last call of loadSchedules
@@ -126,17 +128,22 @@ type leaderTerm struct {
 	startErrors map[string]string // by run name: why the last request to start it failed
 }
 
+func (c *Controller) newLeaderTerm() *leaderTerm {
+	return &leaderTerm{
+		Controller:        c,
+		imageBackoffs:     map[string]ImageBackoff{},
+		knownDependencies: map[[16]byte]int{},
+		blockedInstants:   map[[16]byte]time.Time{},
+		requestSlots:      make(chan struct{}, maxConcurrentRequests),
+		inFlight:          map[string]bool{},
+		startErrors:       map[string]string{},
+	}
+}
+
 // Lead manages runs while this scaler is the leader, until ctx is done. epoch returns the fencing token of
 // this term of leadership, or 0 until the term has been assigned one.
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
-	t := &leaderTerm{
-		Controller:      c,
-		imageBackoffs:   map[string]ImageBackoff{},
-		blockedInstants: map[[16]byte]time.Time{},
-		requestSlots:    make(chan struct{}, maxConcurrentRequests),
-		inFlight:        map[string]bool{},
-		startErrors:     map[string]string{},
-	}
+	t := c.newLeaderTerm()
 	defer t.requests.Wait()
 	defer c.SetDependencies(nil)
 	timer := time.NewTimer(0)
@@ -212,11 +219,15 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		}
 		decoded.Spec.DependsOn = t.ResolveDependencies(jobs[decoded.Job].Namespace, decoded.Spec.DependsOn)
 		if !decoded.HasBegun && len(decoded.Spec.DependsOn) > 0 {
-			decoded.DependencyErr = t.CheckDependencies(decoded.Spec.DependsOn)
+			decoded.DependencyErr = cmp.Or(t.checkDependenciesRemain(decoded), t.CheckDependencies(decoded.Spec.DependsOn))
 		}
 		input.Runs = append(input.Runs, decoded)
 		records[decoded.Name] = run
 	}
+	maps.DeleteFunc(t.knownDependencies, func(id [16]byte, _ int) bool {
+		_, isListed := t.runSpecs[id]
+		return !isListed
+	})
 	plan := NewPlan(input)
 	for function, name := range plan.Dependencies {
 		plan.Dependencies[function] = t.listedName(jobs, name)

@@ -52,3 +52,58 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 		t.Errorf("woke %q and explained %+v, want a run that waits for db.shop", woken, explanation)
 	}
 }
+
+// queueWithListedRuns is a queue with waiting runs that depend on db.
+type queueWithListedRuns struct {
+	fakeQueue
+	ids []uuid.UUID
+}
+
+func (q *queueWithListedRuns) ListJobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+	work := &wire.JobWorkResponse{}
+	for _, id := range q.ids {
+		work.Runs = append(work.Runs, &wire.JobRun{Id: id[:], Job: "report", Request: []byte(`{"DependsOn":["db"]}`)})
+	}
+	return work, nil
+}
+
+func TestQueuedRunWaitsForDependencyThatIsRemoved(t *testing.T) {
+	t.Parallel()
+	early, late := uuid.New(), uuid.New()
+	queue := &queueWithListedRuns{ids: []uuid.UUID{early}}
+	var warnings []string // not empty while db is unknown
+	c := New(Options{
+		Runner:               idleRunner{},
+		Queue:                queue,
+		PublishAddresses:     discardAddresses,
+		Log:                  slog.New(slog.DiscardHandler),
+		ResolveDependencies:  func(_ string, names []string) []string { return names },
+		IsFunctionReady:      func(string, string) bool { return false }, // so that no run begins
+		IsStartingOrHeldBack: func(string) bool { return true },
+		CheckDependencies:    func([]string) error { return nil },
+		DependencyWarnings:   func(string) []string { return warnings },
+		Wake:                 func([]string) {},
+	})
+	c.cache.ResetRuns([]orchestrator.Job{{Name: "report", Configuration: job.Configuration{NumberParallelJob: 1}}}, nil)
+	term := c.newLeaderTerm()
+	wantHeld := func(when string, want ...bool) {
+		t.Helper()
+		if _, err := term.reconcile(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+		var got []bool
+		for _, run := range c.lastPass.Load().input.Runs {
+			got = append(got, run.DependencyErr != nil)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("runs that are held %s = %v, want %v", when, got, want)
+		}
+	}
+	wantHeld("while db exists", false)
+	warnings = []string{"unknown"}
+	queue.ids = append(queue.ids, late)
+	wantHeld("after its removal", true, false)
+	wantHeld("in the next pass", true, false)
+	warnings = nil
+	wantHeld("after its return", false, false)
+}

@@ -26,7 +26,7 @@ type Run struct {
 	HasEnded        bool // marked as ended in the queue
 	EndedAt         time.Time
 	CancelRequested bool
-	DependencyErr   error // why the functions that a queued run depends on can never be ready together
+	DependencyErr   error // why the functions that a queued run depends on cannot be ready together
 }
 
 // PlanInput is the state that NewPlan decides from.

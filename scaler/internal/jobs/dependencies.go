@@ -1,0 +1,23 @@
+package jobs
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// checkDependenciesRemain returns an error if one of a queued run's dependencies has been removed while the run waited,
+// as by `docker compose down`, which leaves the job's template. An unknown function counts as ready, so the run would
+// otherwise start without it. Later runs never knew that function, and do not wait.
+func (t *leaderTerm) checkDependenciesRemain(run Run) error {
+	unknown := slices.DeleteFunc(slices.Clone(run.Spec.DependsOn), func(function string) bool {
+		return len(t.DependencyWarnings(function)) == 0
+	})
+	// Names cannot be compared, because the name of an unknown function is resolved differently.
+	if known := len(run.Spec.DependsOn) - len(unknown); known >= t.knownDependencies[run.ID] {
+		t.knownDependencies[run.ID] = known
+		return nil
+	}
+	return fmt.Errorf("it is waiting for the removed function %s; bring that back, or cancel the run",
+		strings.Join(unknown, ", "))
+}
