@@ -22,6 +22,9 @@ func (t *leaderTerm) advanceDrain(
 	currentScale := st.currentScale(f)
 	st.pruneStoppingReplicas(now, f, currentScale)
 	st.waitingFor = ""
+	if st.drain == nil {
+		st.stopErr = nil
+	}
 	if st.scaleRequestInFlight {
 		return drain.Wait
 	}

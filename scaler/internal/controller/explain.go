@@ -97,6 +97,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
 		e.AwaitsOpenCalls = st.drain != nil && st.drain.AwaitsOpenCalls
 	}
+	if st.stopErr != nil {
+		e.WaitingFor = append(e.WaitingFor, "a scale-down that keeps being retried: "+st.stopErr.Error())
+	}
 	st.explainOperatorWait(e)
 	e.Restart = explainRestart(st.restart)
 	e.Cuts = st.cuts.explain(now)

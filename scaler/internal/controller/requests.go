@@ -29,6 +29,7 @@ type scaleRequests struct {
 	unansweredRevision   orchestrator.Revision // the precondition of that request
 	retryAt              time.Time
 	backoff              time.Duration
+	stopErr              error // why the last request failed, if that was to stop replicas
 	// lastScaleResponse is the scale that the orchestrator last returned. It is kept while the watch still shows
 	// one of staleRevisions.
 	lastScaleResponse *orchestrator.ScaleResult
@@ -211,6 +212,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 		return
 	}
 	st.scaleRequestInFlight = false
+	st.stopErr = nil
 	now := time.Now()
 	st.startUnconfirmedUntil = time.Time{}
 	if st.decisionInput.Spec.Group != nil && result.replicasBefore == 0 &&
@@ -251,6 +253,9 @@ func (t *leaderTerm) handleResult(result taskResult) {
 		t.totals.FailedRequests++
 		st.backoff = min(max(2*st.backoff, initialBackoff), maxBackoff)
 		st.retryAt = now.Add(st.backoff)
+		if result.request.Replicas < result.replicasBefore {
+			st.stopErr = result.err
+		}
 		if errors.Is(result.err, orchestrator.ErrUnreachable) && st.drain != nil {
 			st.scaleOutcomeUnknown = true
 			st.unansweredRevision = result.request.IfRevision

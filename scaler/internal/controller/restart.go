@@ -74,6 +74,9 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 		WaitingFor:          st.waitingFor,
 		IsForced:            st.operatorTimeout != nil && st.operatorTimeout.timeout == 0,
 	}
+	if st.stopErr != nil && st.backoff == maxBackoff { // not for a brief failure
+		in.StopError = st.stopErr.Error()
+	}
 	in.KubectlTarget = strings.ToLower(f.Kind) + "/" + strings.TrimSuffix(f.Name, "."+f.Namespace) + " -n " + f.Namespace
 	startTimeout := decide.DefaultStartTimeout
 	for i := range f.Replicas {

@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -147,4 +148,40 @@ func TestOldPodOfARolloutCanStillBeStopped(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A policy may forbid zero replicas, and an admission webhook that is down fails the request with status 500.
+func TestRestartThatCannotStopItsOnlyPodKeepsItServing(t *testing.T) {
+	for _, kind := range []error{orchestrator.ErrRefused, orchestrator.ErrUnreachable} {
+		t.Run(kind.Error(), func(t *testing.T) {
+			runWithRollout(t, nil, func(fx *fixture, isStopped func() bool) {
+				fx.orchestrator.DenyScaleDowns(fmt.Errorf("%w: denied by no-zero", kind))
+				fx.requestRestart("api", "")
+				fx.sleep(2 * time.Second)
+				if got := fx.explain("api").WaitingFor; !strings.Contains(strings.Join(got, ""), "no-zero") {
+					t.Errorf("WaitingFor = %q, want it to name the policy", got)
+				}
+				fx.waitUntil("the pod serves again", 15*time.Second, func() bool { return fx.recordSummary("api") == "1 READY" })
+				if got := fx.expectRestart(procstatus.RestartFailed, function.CauseOther); !strings.Contains(got.Detail, "no-zero") {
+					t.Errorf("Detail = %q, want it to name the policy", got.Detail)
+				}
+				fx.orchestrator.DenyScaleDowns(nil)
+				fx.assertNever("the pod stops", 10*time.Second, isStopped)
+				fx.requestRestart("api", "")
+				fx.waitUntil("the next restart stops the pod", time.Second, isStopped)
+			})
+		})
+	}
+}
+
+func TestRestartOutlastsBriefDenial(t *testing.T) {
+	runWithRollout(t, nil, func(fx *fixture, isStopped func() bool) {
+		fx.orchestrator.DenyScaleDowns(orchestrator.ErrRefused)
+		fx.requestRestart("api", "")
+		fx.sleep(5 * time.Second)
+		fx.orchestrator.DenyScaleDowns(nil)
+		fx.waitUntil("the old pod stops", 5*time.Second, isStopped)
+		fx.sleep(time.Second)
+		fx.expectRestart(procstatus.RestartSucceeded, "")
+	})
 }

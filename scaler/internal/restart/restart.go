@@ -68,6 +68,8 @@ type Input struct {
 	// IsForced is true if the operator does not want to wait for anything.
 	IsForced                              bool
 	NoScaleDownReason, ReplicaCreateError string
+	// StopError is why the orchestrator keeps failing to stop the drained replicas, or empty.
+	StopError string
 	// Drain is the function's drain or nil, and WaitingFor describes what delays it.
 	Drain      *drain.Drain
 	WaitingFor string

@@ -63,6 +63,8 @@ func (r *Restart) updateStatus(in Input, demand Demand, replicas classifiedRepli
 		r.fail(function.CauseOther, demand.UnmanagedReason)
 	case r.isReplacing && in.NoScaleDownReason != "":
 		r.fail(function.CauseOther, in.NoScaleDownReason)
+	case r.ReplicasAfterBatch == 0 && in.StopError != "": // calls are waiting, although the old replicas could serve
+		r.fail(function.CauseOther, "its replicas could not be stopped", in.StopError)
 	case isRequested && replicas.old == 0 && !isStarting:
 		r.Status.State = Succeeded
 	case isRequested && failed >= 0: // ending before that would leave the function with fewer replicas

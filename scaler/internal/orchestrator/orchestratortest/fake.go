@@ -33,6 +33,7 @@ type Fake struct {
 	revision        uint64
 	instanceCount   int
 	highestEpoch    uint64
+	scaleDownErr    error
 	failHook        func(request string, applied bool) error
 	requestLog      []string
 	stoppedReplicas []string // replicas that were stopped, in order
@@ -99,6 +100,12 @@ func (f *Fake) SetComponent(name string, alive bool) {
 // applied; an error from the second call simulates a lost response.
 func (f *Fake) SetFailHook(fail func(request string, applied bool) error) {
 	f.withLock(func() { f.failHook = fail })
+}
+
+// DenyScaleDowns makes each request that would lower a replica count fail with err, as admission does on Kubernetes.
+// A nil err allows them again.
+func (f *Fake) DenyScaleDowns(err error) {
+	f.withLock(func() { f.scaleDownErr = err })
 }
 
 // RequestLog lists the requests that changed something, each with the function, the new replica count and any
@@ -233,6 +240,8 @@ func (f *Fake) applyScale(request orchestrator.ScaleRequest) (orchestrator.Scale
 		return scaleState(w), orchestrator.ErrStaleEpoch
 	case request.IfRevision != w.Revision:
 		return scaleState(w), &orchestrator.ConflictError{Function: request.Function, Current: scaleState(w)}
+	case request.Replicas < w.DesiredReplicas && f.scaleDownErr != nil:
+		return scaleState(w), f.scaleDownErr
 	}
 	f.highestEpoch = request.Epoch
 	if request.ForceStop && w.HasFrozenReplica {
