@@ -155,7 +155,7 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	for _, service := range d.dependentServices(w, false) {
-		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) {
+		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) && !d.isSidecarOf(w, service) {
 			warnings = append(warnings, function.DependentServiceWarning(service))
 		}
 	}

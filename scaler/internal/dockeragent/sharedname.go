@@ -13,17 +13,23 @@ import (
 // own rules do not, and untrusted if one container is. Services with the same label app are replicas of one function,
 // and `extends` copies that label.
 func (w *workload) closeIfAccessRulesConflict(primary *containerInfo, state *wire.LocalWorkload) {
-	var service string
+	var service, untrustedService string
 	for _, other := range w.containers {
 		if other.state.IsClone || other.state.Status == plan.Removing || other.compose.Service == primary.compose.Service {
 			continue
 		}
 		if other.spec.DefaultTrust == function.Untrusted {
 			state.Annotations[function.AnnotationDefaultTrust] = "Untrusted"
+			untrustedService = max(untrustedService, other.compose.Service)
 		}
 		if !primary.enforcesRulesOf(other) {
 			service = max(service, other.compose.Service) // the same one each time
 		}
+	}
+	if untrustedService != "" && primary.spec.DefaultTrust != function.Untrusted {
+		state.Warnings = append(slices.Clone(state.Warnings), "it is untrusted, because the untrusted service "+
+			untrustedService+" has the same function name as "+primary.compose.Service+"; "+
+			"give each its own label app, or remove the unused one's container")
 	}
 	if service == "" {
 		return

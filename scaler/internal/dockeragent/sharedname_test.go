@@ -2,6 +2,7 @@ package dockeragent
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
@@ -71,6 +72,9 @@ func TestUntrustedServiceGainsNoTrustByItsName(t *testing.T) {
 	observe(d, older, newer)
 	if got := d.publishedState.Workload("app").Annotations[function.AnnotationDefaultTrust]; got != "Untrusted" {
 		t.Errorf("DefaultTrust = %q, want Untrusted", got)
+	}
+	if got := strings.Join(d.publishedState.Workload("app").Warnings, "; "); !strings.Contains(got, "service plugin") {
+		t.Errorf("Warnings = %q, want one that names the service plugin", got)
 	}
 	observeRemoval(d, older)
 	if got := d.publishedState.Workload("app").Annotations[function.AnnotationDefaultTrust]; got != "" {

@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -47,4 +48,15 @@ func (d *Driver) sidecarReason(w *workload) string {
 		return ""
 	}
 	return "a stop would break the running service " + service + ", which has joined it with network_mode:, pid: or ipc:"
+}
+
+// isSidecarOf reports whether a service of w's project is a sidecar of w. The caller holds d.mu.
+func (d *Driver) isSidecarOf(w *workload, service string) bool {
+	for _, s := range d.services {
+		hasJoined := slices.ContainsFunc(s.sidecar.ownerIDs[:], func(id string) bool { return w.containers[id] != nil })
+		if s.Service == service && hasJoined {
+			return true
+		}
+	}
+	return false
 }

@@ -1,6 +1,7 @@
 package dockeragent
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -47,6 +48,24 @@ func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
 		d.applyInspection(p.sidecar.ID, nil, false, nil)
 		if got := d.publishedState.Workload("app").NeededByDeployment; got != "" {
 			t.Errorf("%s: need after the sidecar's removal = %q, want it empty", name, got)
+		}
+	}
+}
+
+// The warning advises making the service a function, which would then sleep while its owner needs it.
+func TestSidecarGetsNoWarningAboutItsDependency(t *testing.T) {
+	t.Parallel()
+	for mode, want := range map[container.NetworkMode]bool{"container:wiki-app": false, "proxy": true} {
+		app, client := containerOnNetwork("wiki", "app", "proxy"), containerOnNetwork("wiki", "client", "proxy")
+		client.HostConfig.NetworkMode = mode
+		client.Config.Labels[compose.LabelDependsOn] = "app:service_started:true"
+		delete(client.Config.Labels, label.Function)
+		d := newInertDriver(t)
+		observe(d, app)
+		d.applyInspection(client.ID, newContainerInfo(client, nil, nil), false, nil)
+		got := d.publishedState.Workload("app").Warnings
+		if slices.Contains(got, function.DependentServiceWarning("client")) != want {
+			t.Errorf("Warnings with network_mode %s = %q, want one about client: %t", mode, got, want)
 		}
 	}
 }
