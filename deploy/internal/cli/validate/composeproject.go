@@ -85,8 +85,15 @@ func (p *composeProject) dependsOn(name string) []string {
 		service, _, _ := strings.Cut(entry, ":")
 		services = append(services, service)
 	}
-	if owner, ok := strings.CutPrefix(p.field(name, "network_mode").Value, "service:"); ok {
-		services = append(services, owner)
+	return append(services, p.joinedServices(name)...)
+}
+
+// joinedServices returns the services whose namespaces a service has joined.
+func (p *composeProject) joinedServices(name string) (services []string) {
+	for _, key := range []string{"network_mode", "pid", "ipc"} {
+		if owner, ok := strings.CutPrefix(p.field(name, key).Value, "service:"); ok {
+			services = append(services, owner)
+		}
 	}
 	return services
 }

@@ -53,6 +53,21 @@ func TestWarningsAboutWhatOnlyComposeDoesAtStart(t *testing.T) {
 	}
 }
 
+func TestServiceThatJoinsAFunction(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{"pid", "ipc"} {
+		const site = "  site: {labels: *fn}\n"
+		report := checkWithInclude(t, site+"  side: {labels: *fn, "+key+`: "service:site"}`)
+		if got, want := strings.Join(report.Functions, "|"), "depends on site"; !strings.Contains(got, want) {
+			t.Errorf("functions with %s = %q, want them to contain %q", key, got, want)
+		}
+		report = checkWithInclude(t, site+"  side: {depends_on: [site], "+key+`: "service:site"}`)
+		if len(report.Findings) != 0 {
+			t.Errorf("findings for a sidecar with %s = %v, want none", key, report.Findings)
+		}
+	}
+}
+
 func TestExternalNetworkFromIncludeIsShared(t *testing.T) {
 	t.Parallel()
 	report := checkWithInclude(t, "  site: {labels: *fn, networks: [proxy]}\n  side: {labels: *fn, networks: [other]}")
