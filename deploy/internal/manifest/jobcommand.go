@@ -93,7 +93,7 @@ func onlySetsStatus(file *syntax.File, call *syntax.CallExpr) bool {
 	if len(call.Args) == 0 || file.Stmts[0].Cmd == call {
 		return false
 	}
-	name := call.Args[0].Lit()
+	name := strings.TrimPrefix(strings.TrimPrefix(call.Args[0].Lit(), "/usr"), "/bin/")
 	return slices.Contains([]string{":", "false", "true"}, name) || (name == "exit" && len(call.Args) > 1)
 }
 

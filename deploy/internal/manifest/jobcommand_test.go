@@ -84,6 +84,7 @@ func TestJobArgumentsReachTheirCommand(t *testing.T) {
 		"[c][a b][c]":  {`show "$2"`},
 		refused: {
 			"show \"$1\"\n", "TOOL=; $${TOOL-show}", "/usr/bin/env", "show || exit 1", "show || true", "show; :",
+			"show || /bin/true",
 			"timeout 5m sh -c show", "nice -n 10 sh -c show", "sudo -u app sh -c show", "flock lock sh -c show",
 			"timeout 60 $UNSET", `eval show "$@"`, `(sh -c show "$@")`, "env $(echo A=1)", "$(echo env) sh -c show",
 			"show\necho done\n", "cd .\nshow # new", "(show)", "for a in 1; do show; done", "show &", "show; A=1", "show; >log",
