@@ -22,13 +22,19 @@ type processGroup struct {
 // startInProcessGroup starts a command in its own process group.
 func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	g := &processGroup{terminal: prepareJobControl(command)}
+	g := &processGroup{}
+	// The watchdog goes first. Once the command has the terminal, a pager's use of it stops this process's group,
+	// including a child that has not left that group yet, whose start would then never return.
+	g.startWatchdog()
+	g.terminal = prepareJobControl(command)
 	if err := command.Start(); err != nil {
 		g.close()
 		return nil, fmt.Errorf("starting the command: %w", err)
 	}
 	g.pgid = command.Process.Pid
-	g.startWatchdog()
+	if g.watchdog != nil {
+		_, _ = fmt.Fprintln(g.watchdogStdin, g.pgid) // fails only if someone has killed the watchdog
+	}
 	if g.terminal != nil {
 		g.terminal.start(g.pgid)
 	}
@@ -37,11 +43,11 @@ func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
 
 // startWatchdog starts a shell that kills the group if this process dies. This process renews a distributed
 // lock on the command's behalf (`slimfaas lock`), and the command must not outlive that lock. The shell
-// detects the death as the end of its standard input. Where there is no /bin/sh, as in the edge's image,
-// there is no watchdog.
+// reads the group's ID from its standard input, and detects the death as the end of that input. Where there is no
+// /bin/sh, as in the edge's image, there is no watchdog.
 func (g *processGroup) startWatchdog() {
-	//nolint:noctx // ended by close
-	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.pgid))
+	const script = `read -r group; [ -z "$group" ] || read -r line || kill -s KILL -- "-$group"`
+	watchdog := exec.Command("/bin/sh", "-c", script) //nolint:noctx // ended by close
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdin, err := watchdog.StdinPipe()
 	if err == nil && watchdog.Start() == nil {
@@ -83,6 +89,9 @@ func (g *processGroup) wait(command *exec.Cmd) (status int, description string) 
 			return 128 + int(state.Signal()), "signal: " + state.Signal().String()
 		case needsTerminal && g.terminal != nil:
 			g.terminal.commandStopped <- struct{}{}
+		case state.StopSignal() == syscall.SIGTSTP && g.terminal != nil:
+			// The command, such as Node.js or less, does not ignore Ctrl-Z as it was meant to; see prepareJobControl.
+			_ = syscall.Kill(-g.pgid, syscall.SIGCONT)
 		}
 	}
 }

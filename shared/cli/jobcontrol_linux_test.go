@@ -39,8 +39,9 @@ func TestLockSharesTheTerminal(t *testing.T) {
 		"pager":                      {"exec yes", lock + " | sh -c 'read first; " + prompt + "'"},
 		"prompt after the command":   {"true", "set +m; " + lock + "; " + prompt},
 		// The first read returns once `lock` handles signals. Later, sleep gives it time to suspend the command.
-		"ignored Ctrl-Z":  {`read line </dev/tty; kill -TSTP $PPID; sleep 0.2; echo "got $line"`, "true | (trap '' TSTP; " + lock + "; exit)"},
-		"ignored SIGTTOU": {"stty sane </dev/tty; echo got typed", "(trap '' TTOU; " + lock + "; exit) & wait"},
+		"ignored Ctrl-Z":            {`read line </dev/tty; kill -TSTP $PPID; sleep 0.2; echo "got $line"`, "true | (trap '' TSTP; " + lock + "; exit)"},
+		"command that obeys Ctrl-Z": {`exec env --default-signal=TSTP sh -c 'kill -TSTP 0; ` + prompt + "'", lock},
+		"ignored SIGTTOU":           {"stty sane </dev/tty; echo got typed", "(trap '' TTOU; " + lock + "; exit) & wait"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
