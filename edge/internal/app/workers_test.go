@@ -2,14 +2,19 @@ package app_test
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
+	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
 // startEdgeForWorkers runs an edge with address as EDGE_WEBSOCKET_ADDRESS, and the worker settings in
@@ -22,6 +27,12 @@ func startEdgeForWorkers(t *testing.T, address string, environ ...string) {
 	if _, err := settings.Load("EDGE_", &options.Workers, environ); err != nil {
 		t.Fatal(err)
 	}
+	runEdge(t, options)
+}
+
+// runEdge runs an edge until the test ends.
+func runEdge(t *testing.T, options app.Options) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	a, err := app.New(ctx, options, slog.New(slog.DiscardHandler))
 	if err == nil {
@@ -84,4 +95,27 @@ func TestWorkerOverLimitIsRefusedBeforeUpgrade(t *testing.T) {
 			t.Errorf("worker %d gets %d, want %d", i, got, want)
 		}
 	}
+}
+
+// Calls for a worker at another edge carry the callers' data and the edges' token.
+func TestPeerListenerUsesInternalTLS(t *testing.T) {
+	t.Parallel()
+	secrets := t.TempDir()
+	if err := errors.Join(keys.EnsureSecrets(secrets), keys.ProvisionProcess(secrets, "edge", "edge")); err != nil {
+		t.Fatal(err)
+	}
+	options := testOptions(t)
+	options.Workers.PeerAddress = unusedAddress(t)
+	options.Links.SecretsDir = filepath.Join(secrets, "edge")
+	files, err := tlsconf.Open(options.Links.SecretsDir, slog.New(slog.DiscardHandler), "edge")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runEdge(t, options)
+	dialer := tls.Dialer{Config: files.Client(tlsconf.Names("edge"))}
+	conn, err := dialer.DialContext(t.Context(), "tcp", options.Workers.PeerAddress)
+	if err != nil {
+		t.Fatalf("handshake with the peer listener failed, want TLS with an edge's certificate: %v", err)
+	}
+	_ = conn.Close()
 }
