@@ -29,6 +29,9 @@ type Authority struct {
 	certPEM     []byte
 }
 
+// AuthorityName is the common name of each CA that NewAuthority creates.
+const AuthorityName = "SlimFaas internal links"
+
 // NewAuthority creates a self-signed CA that is valid for the given duration.
 func NewAuthority(validity time.Duration) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -38,7 +41,7 @@ func NewAuthority(validity time.Duration) (*Authority, error) {
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber:          randomSerial(),
-		Subject:               pkix.Name{CommonName: "SlimFaas internal links"},
+		Subject:               pkix.Name{CommonName: AuthorityName},
 		NotBefore:             now.Add(-clockSkewAllowance),
 		NotAfter:              now.Add(validity),
 		KeyUsage:              x509.KeyUsageCertSign,

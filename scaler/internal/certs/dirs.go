@@ -2,10 +2,13 @@ package certs
 
 import (
 	"bytes"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
@@ -51,6 +54,13 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 		if err != nil {
 			return fmt.Errorf("reading the secrets of %s: %w", role, err)
 		}
+		if trustsUsersCA(filepath.Join(dir, role), caDir) {
+			log.Warn("keeping the certificates of another CA, which you must renew yourself; "+
+				"to return to generated ones, delete ca.crt", "for", role)
+			entries = slices.DeleteFunc(entries, func(entry os.DirEntry) bool {
+				return slices.Contains([]string{tlsconf.CAFile, tlsconf.CertFile, tlsconf.KeyFile}, entry.Name())
+			})
+		}
 		for _, entry := range entries {
 			if err := installSecret(filepath.Join(caDir, role, entry.Name()), filepath.Join(dir, role), nonRootID,
 				chown); err != nil {
@@ -64,6 +74,23 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 	}
 	log.Info("all secrets exist", "dir", dir)
 	return nil
+}
+
+// trustsUsersCA reports whether a program's directory trusts a CA that the user has put there. Overwriting its files
+// would bring back the CA that the user has replaced, perhaps after a compromise.
+func trustsUsersCA(programDir, caDir string) bool {
+	// A missing file has no certificates.
+	bundle, _ := os.ReadFile(filepath.Join(programDir, tlsconf.CAFile))
+	currentCA, _ := os.ReadFile(filepath.Join(caDir, keys.AuthorityDir, "ca.crt"))
+	if bytes.Equal(bundle, currentCA) {
+		return false
+	}
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && ca.Subject.CommonName != tlsconf.AuthorityName {
+			return true
+		}
+	}
+	return false
 }
 
 // hasValidCertificate reports whether a role (edge, queue or scaler) has a certificate from the current CA

@@ -56,3 +56,46 @@ func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 		t.Errorf("docker-driver was given %v (%v), it needs its token alone", entries, err)
 	}
 }
+
+// Compose runs the command at each `up`.
+func TestInitDirsKeepsTheCertificatesOfAnotherCA(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	initAndRead := func(name string) string {
+		t.Helper()
+		must(certs.InitDirs(dir, time.Now(), func(string, int, int) error { return nil }, discardLog))
+		content, err := os.ReadFile(filepath.Join(dir, "edge", name))
+		must(err)
+		return string(content)
+	}
+	generated := initAndRead(tlsconf.CAFile)
+	other, err := tlsconf.NewAuthority(time.Hour)
+	must(err)
+	own, _, err := other.Issue(time.Now().Add(time.Hour), "Example CA") // only its name matters
+	must(err)
+	for name, content := range map[string]string{
+		tlsconf.CAFile:   generated + string(own),
+		tlsconf.CertFile: "own certificate",
+		tlsconf.KeyFile:  "own key",
+	} {
+		must(os.WriteFile(filepath.Join(dir, "edge", tlsconf.CAFile), own, 0o600))
+		must(os.WriteFile(filepath.Join(dir, "edge", name), []byte(content), 0o600))
+		if got := initAndRead(name); got != content {
+			t.Errorf("%s = %q, want the user's %q", name, got, content)
+		}
+	}
+	must(os.Remove(filepath.Join(dir, "edge", tlsconf.CAFile)))
+	if got := initAndRead(tlsconf.CAFile); got != generated {
+		t.Errorf("ca.crt after its deletion = %q, want the generated %q", got, generated)
+	}
+	must(os.RemoveAll(filepath.Join(dir, "ca")))
+	if initAndRead(tlsconf.CAFile) == generated {
+		t.Error("ca.crt is unchanged after the CA's deletion, want a new CA")
+	}
+}
