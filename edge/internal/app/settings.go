@@ -139,7 +139,7 @@ type Sync struct {
 	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Maximum requests across all functions that may wait for a replica. Further requests get 503."`
 	MaxStalledBytes       int64 `env:"MAX_STALLED_BYTES" envDefault:"134217728" doc:"Memory budget for stalled HTTP/2 streams, in bytes. An upload that nobody reads counts as up to 512 KiB, and a gRPC response that waits for its caller as 192 KiB. Beyond the budget, stalled streams of the caller that holds the most get 503 or are reset."`
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
-	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, a gRPC caller may pause indefinitely."`
+	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, gRPC callers are exempt."`
 	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
 	ShowOutput        bool          `env:"SHOW_OUTPUT" envDefault:"false" doc:"Show internal callers a function's last lines of output on the waiting page and in errors. On by default under slimfaas up."`
 
