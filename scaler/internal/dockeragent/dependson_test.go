@@ -1,6 +1,8 @@
 package dockeragent
 
 import (
+	"context"
+	"slices"
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
@@ -55,4 +57,29 @@ func TestPrivateWorkerSleepsWithReachableMemberOfItsWakeGroup(t *testing.T) {
 				c.network, c.group, reason, c.maySleep)
 		}
 	}
+}
+
+func TestJobKeepsItsDependenciesWhileItsProjectIsDown(t *testing.T) {
+	t.Parallel()
+	db, renamed := containerOnNetwork("shop", "db", "proxy"), containerOnNetwork("shop", "postgres", "proxy")
+	template := map[string]string{
+		compose.LabelProject:   "shop",
+		compose.LabelService:   "report",
+		compose.LabelDependsOn: "db:service_started:false",
+	}
+	d := newInertDriver(t)
+	synced, cancel := context.WithCancel(t.Context())
+	cancel() // so that it does not wait for the first sync
+	wantDependencies := func(when string, want ...string) {
+		t.Helper()
+		if got := d.JobDependencies(synced, template, nil); !slices.Equal(got, want) {
+			t.Errorf("dependencies %s = %q, want %q", when, got, want)
+		}
+	}
+	observe(d, db)
+	wantDependencies("at first", "db")
+	observeRemoval(d, db)
+	wantDependencies("while the project is down", "db")
+	observe(d, renamed)
+	wantDependencies("once it is up without db")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
@@ -26,7 +27,31 @@ func (d *Driver) JobDependencies(ctx context.Context, labels map[string]string, 
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.serviceGraph().dependenciesOfTask(labels, dependsOn)
+	all := d.serviceGraph().dependenciesOfTask(labels, dependsOn)
+	key := compose.Key{Project: labels[compose.LabelProject], Service: labels[compose.LabelService]}
+	entries := labels[compose.LabelDependsOn]
+	// `docker compose down` leaves the template, whose queued runs must still wait for what the job depends on.
+	if last := d.jobDependencies[key]; last.label == entries && !d.hasFunctions(key.Project) {
+		return slices.Concat(all[:len(dependsOn)], last.functions)
+	}
+	d.jobDependencies[key] = derivedDependencies{label: entries, functions: all[len(dependsOn):]}
+	return all
+}
+
+// derivedDependencies are the functions to which the depends_on label of a job's template has led.
+type derivedDependencies struct {
+	label     string
+	functions []string
+}
+
+// hasFunctions reports whether a project has the container of a function. The caller holds d.mu.
+func (d *Driver) hasFunctions(project string) bool {
+	for key := range d.serviceGraph().functionByService {
+		if key.project == project {
+			return true
+		}
+	}
+	return false
 }
 
 // NameJobs implements runs.Agent. Among new jobs, the agent's own project takes precedence, and then the oldest

@@ -84,7 +84,11 @@ func TestQueuedRunWaitsForDependencyThatIsRemoved(t *testing.T) {
 		DependencyWarnings:   func(string) []string { return warnings },
 		Wake:                 func([]string) {},
 	})
-	c.cache.ResetRuns([]orchestrator.Job{{Name: "report", Configuration: job.Configuration{NumberParallelJob: 1}}}, nil)
+	setDependency := func(function string) {
+		configuration := job.Configuration{NumberParallelJob: 1, DependsOn: []string{function}}
+		c.cache.ResetRuns([]orchestrator.Job{{Name: "report", Configuration: configuration}}, nil)
+	}
+	setDependency("db")
 	term := c.newLeaderTerm()
 	wantHeld := func(when string, want ...bool) {
 		t.Helper()
@@ -106,4 +110,8 @@ func TestQueuedRunWaitsForDependencyThatIsRemoved(t *testing.T) {
 	wantHeld("in the next pass", true, false)
 	warnings = nil
 	wantHeld("after its return", false, false)
+	warnings = []string{"unknown"}
+	wantHeld("after its second removal", true, true)
+	setDependency("postgres")
+	wantHeld("once the job has another dependency", false, false)
 }
