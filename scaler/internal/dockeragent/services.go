@@ -155,7 +155,8 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	for _, service := range d.dependentServices(w, false) {
-		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) && !d.isSidecarOf(w, service) {
+		keepsItAwake := d.isSidecarOf(w, service) && !primary.pausesToSleep()
+		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) && !keepsItAwake {
 			warnings = append(warnings, function.DependentServiceWarning(service))
 		}
 	}

@@ -55,17 +55,26 @@ func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
 // The warning advises making the service a function, which would then sleep while its owner needs it.
 func TestSidecarGetsNoWarningAboutItsDependency(t *testing.T) {
 	t.Parallel()
-	for mode, want := range map[container.NetworkMode]bool{"container:wiki-app": false, "proxy": true} {
+	for _, c := range []struct {
+		mode      container.NetworkMode
+		sleepMode string
+		want      bool
+	}{
+		{"container:wiki-app", "stop", false},
+		{"container:wiki-app", "pause", true}, // the sidecar does not keep it awake
+		{"proxy", "stop", true},
+	} {
 		app, client := containerOnNetwork("wiki", "app", "proxy"), containerOnNetwork("wiki", "client", "proxy")
-		client.HostConfig.NetworkMode = mode
+		app.Config.Labels[function.AnnotationSleepMode] = c.sleepMode
+		client.HostConfig.NetworkMode = c.mode
 		client.Config.Labels[compose.LabelDependsOn] = "app:service_started:true"
 		delete(client.Config.Labels, label.Function)
 		d := newInertDriver(t)
 		observe(d, app)
 		d.applyInspection(client.ID, newContainerInfo(client, nil, nil), false, nil)
 		got := d.publishedState.Workload("app").Warnings
-		if slices.Contains(got, function.DependentServiceWarning("client")) != want {
-			t.Errorf("Warnings with network_mode %s = %q, want one about client: %t", mode, got, want)
+		if slices.Contains(got, function.DependentServiceWarning("client")) != c.want {
+			t.Errorf("Warnings with %s and %s = %q, want one about client: %t", c.mode, c.sleepMode, got, c.want)
 		}
 	}
 }

@@ -84,8 +84,10 @@ func (r *Report) checkComposeDependsOn(p *composeProject) {
 		dependsOn := p.field(name, "depends_on")
 		for _, dependency := range keysOf(dependsOn) {
 			spec := p.services[dependency].Spec
-			// A running service keeps awake those that it has joined, and its dependencies on private networks.
-			isKeptAwake := slices.Contains(p.joinedServices(name), dependency) || p.isPrivate(dependency)
+			// A running service keeps awake its dependencies on private networks, and those that it has joined unless
+			// they pause.
+			pauses := strings.EqualFold(p.labels(dependency)[function.AnnotationSleepMode], "pause")
+			isKeptAwake := p.isPrivate(dependency) || (slices.Contains(p.joinedServices(name), dependency) && !pauses)
 			if spec != nil && spec.ReplicasMin == 0 && len(spec.Listen) == 0 && !isKeptAwake {
 				r.addWarning(dependsOn.Line, dependency, function.DependentServiceWarning(name))
 			}

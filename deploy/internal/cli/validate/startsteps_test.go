@@ -61,7 +61,12 @@ func TestServiceThatJoinsAFunction(t *testing.T) {
 		if got, want := strings.Join(report.Functions, "|"), "depends on site"; !strings.Contains(got, want) {
 			t.Errorf("functions with %s = %q, want them to contain %q", key, got, want)
 		}
-		report = checkWithInclude(t, site+"  side: {depends_on: [site], "+key+`: "service:site"}`)
+		sidecar := "  side: {depends_on: [site], " + key + `: "service:site"}`
+		report = checkWithInclude(t, "  site: {labels: {<<: *fn, SlimFaas/SleepMode: pause}}\n"+sidecar)
+		if got, want := fmt.Sprint(report.Findings), "side depends on it"; !strings.Contains(got, want) {
+			t.Errorf("findings for the sidecar of a function that pauses = %q, want them to contain %q", got, want)
+		}
+		report = checkWithInclude(t, site+sidecar)
 		if len(report.Findings) != 0 {
 			t.Errorf("findings for a sidecar with %s = %v, want none", key, report.Findings)
 		}
