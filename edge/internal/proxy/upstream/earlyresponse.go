@@ -24,24 +24,28 @@ func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
 
 // AwaitUpload waits until done is closed, or progress has stopped growing.
 func AwaitUpload(done <-chan struct{}, progress *atomic.Int64) {
-	awaitProgress(done, progress, uploadStallTimeout)
+	awaitProgress(done, progress, uploadStallTimeout, nil)
 }
 
 // AwaitChallengedUpload is like AwaitUpload for a body that the caller will send again.
 func AwaitChallengedUpload(done <-chan struct{}, progress *atomic.Int64) {
-	awaitProgress(done, progress, challengeStallTimeout)
+	awaitProgress(done, progress, challengeStallTimeout, nil)
 }
 
-func awaitProgress(done <-chan struct{}, progress *atomic.Int64, stallTimeout time.Duration) {
-	for {
-		before := progress.Load()
+// awaitProgress reports whether done was closed before progress had stood still for stallTimeout. isExcused may be nil.
+// While it returns true, no progress is expected.
+func awaitProgress(
+	done <-chan struct{}, progress *atomic.Int64, stallTimeout time.Duration, isExcused func() bool,
+) bool {
+	for last, progressAt := progress.Load(), time.Now(); time.Since(progressAt) < stallTimeout; {
 		select {
 		case <-done:
-			return
-		case <-time.After(stallTimeout):
+			return true
+		case <-time.After(challengeStallTimeout): // the shorter of the two limits
 		}
-		if progress.Load() == before {
-			return
+		if current := progress.Load(); current != last || (isExcused != nil && isExcused()) {
+			last, progressAt = current, time.Now()
 		}
 	}
+	return false
 }

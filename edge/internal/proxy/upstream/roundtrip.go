@@ -195,23 +195,14 @@ func (u *upload) succeeded() bool {
 // wait waits for the upload to end, and returns an error if this side has cut it short. A function that closes the
 // connection, or stops reading, does not want the body.
 func (u *upload) wait(ctx context.Context) error {
-	if u == nil {
+	if u == nil || !awaitProgress(u.done, &u.bytesRead, uploadStallTimeout, u.isReading.Load) {
 		return nil
 	}
-	for {
-		before := u.bytesRead.Load()
-		select {
-		case <-u.done: // the end of ctx closes the exchange, and interrupts the reading of the body
-			if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
-				return ctx.Err()
-			}
-			return u.readErr
-		case <-time.After(uploadStallTimeout):
-		}
-		if !u.isReading.Load() && u.bytesRead.Load() == before {
-			return nil
-		}
+	// The end of ctx closes the exchange, and interrupts the reading of the body.
+	if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
 	}
+	return u.readErr
 }
 
 // explainEOF returns the cause of a response that has broken off with err. The kernel reports a reset only once, so

@@ -13,14 +13,14 @@ import (
 
 func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const readingTime = 2 * uploadStallTimeout
+		const readingTime, lastRead = 20 * time.Second, 17 * time.Second // rounded up to the next check
 		edge, function := net.Pipe()
 		startedAt := time.Now()
 		_ = edge.SetDeadline(startedAt.Add(time.Hour))
 		go func() {
 			for time.Since(startedAt) < readingTime {
 				_, _ = io.CopyN(io.Discard, function, 256<<10)
-				time.Sleep(4 * time.Second) // as a full socket buffer makes a reader of 350 kB/s appear
+				time.Sleep(4200 * time.Millisecond) // as a full socket buffer makes a reader of 350 kB/s appear
 			}
 		}()
 		u := startUpload(t.Context(), &Conn{Conn: edge}, Body{Size: 8 << 20, Bytes: make([]byte, 8<<20)})
@@ -29,7 +29,7 @@ func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 		if err := u.wait(t.Context()); err != nil {
 			t.Errorf("wait = %v, want nil", err)
 		}
-		if got, want := time.Since(startedAt), readingTime+uploadStallTimeout; got != want {
+		if got, want := time.Since(startedAt), lastRead+uploadStallTimeout; got != want {
 			t.Errorf("wait took %v, want %v", got, want)
 		}
 	})
