@@ -160,7 +160,8 @@ functions:
 const storeClient = `const net = require('node:net')
 const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
 function connect() {
-  const store = net.connect(process.argv[3], '127.0.0.1').on('error', () => setTimeout(connect, 50))
+  const address = require('node:fs').existsSync('unix') ? 'store.sock' : {port: process.argv[3], host: '127.0.0.1'}
+  const store = net.connect(address).on('error', () => setTimeout(connect, 50))
   store.on('connect', () => {
     log('server connected')
     net.createServer(c => c.on('error', () => {}).resume()).listen(process.argv[2], '127.0.0.1')
@@ -169,6 +170,14 @@ function connect() {
   })
 }
 connect()
+`
+
+// patientStore serves its open connections after SIGTERM, as PostgreSQL does. If the file "unix" exists, it and its
+// client use a Unix socket.
+const patientStore = `const isUnix = require('node:fs').existsSync('unix')
+const server = require('node:net').createServer(c => c.on('error', () => {}).on('data', () => c.write('+OK')))
+server.listen(isUnix ? 'store.sock' : {port: process.argv[2], host: '127.0.0.1'})
+process.on('SIGTERM', () => server.close())
 `
 
 func TestStoreOutlastsTheTCPServerThatUsesIt(t *testing.T) {
@@ -188,7 +197,9 @@ functions:
 		"dependency with a TCP port": `      SlimFaas/DependsOn: store
   store: {command: "redis-server --bind 127.0.0.1 --port {port}", annotations: {SlimFaas/Listen: %[2]d/tcp}}`,
 		"process": `processes:
-  store: {command: "redis-server --bind 127.0.0.1 --port %[2]d"}`,
+  store: {command: [node, store.js, "%[2]d"]}`,
+		"process on a Unix socket": `processes:
+  store: {command: [sh, -c, "touch unix; exec node store.js"]}`,
 	} {
 		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 			t.Run(name+", "+projects, func(t *testing.T) {
@@ -198,6 +209,7 @@ functions:
 				}
 				up := m.Up(t, writeApp(t, "shop", map[string]string{
 					"server.js":           storeClient,
+					"store.js":            patientStore,
 					"slimfaas.local.yaml": fmt.Sprintf(manifest+store, unusedPort(t), unusedPort(t)),
 				}))
 				up.runCLI("wake", "server", "--wait", waitTimeout.String())
@@ -230,6 +242,36 @@ jobs:
 	up.awaitEvent("step 1", 1)
 	up.runCLI("down")
 	if got, want := readEventLog(up.dir), "step 5"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
+	}
+}
+
+// closingServer saves its state once its clients have gone, as Node.js servers commonly do.
+const closingServer = `const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+const server = require('node:net').createServer(c => c.on('error', () => {}).on('data', () => log('client connected')))
+server.listen(process.argv[2], '127.0.0.1')
+process.on('SIGTERM', () => server.close(() => log('saved')))
+`
+
+func TestStopDisconnectsIdleClientBeforeItsServer(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "node")
+	port := unusedPort(t)
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"server.js": closingServer,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  server: {command: [node, server.js, "{port}"], annotations: {SlimFaas/Listen: %d/tcp}}
+`, port),
+	}))
+	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	harness.Must(t, err)
+	defer conn.Close()
+	_, err = io.WriteString(conn, "hello")
+	harness.Must(t, err)
+	up.awaitEvent("client connected", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "saved"; !strings.Contains(got, want) {
 		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }

@@ -407,11 +407,11 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 	<-ctx.Done()
 	s.opts.Log.Info("stopping")
 	// The edges go first, so that no new call arrives and the running ones finish.
-	processes := s.stopBehindOpenTCPPorts()
+	s.stopBehindOpenTCPPorts()
 	shutdownAll(s.edges)
 	shutdownAll(s.scalers)
 	stopAPI()
-	processes = append(processes, s.takeProcesses()...)
+	processes := s.takeProcesses()
 	wg.Go(func() { shutdownAll(processes) })
 	wg.Go(s.jobRunner.Stop)
 	s.fleet.Stop()

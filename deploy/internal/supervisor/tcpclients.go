@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -17,22 +18,24 @@ func hasTCPPort(f manifest.Function) bool {
 }
 
 // stopBehindOpenTCPPorts does nothing in a stack without TCP ports. Otherwise it drains the edges, and stops the
-// user's programs while those ports are still open, because they are the only way to a database. It returns the
-// processes that it has taken and not stopped.
-func (s *stack) stopBehindOpenTCPPorts() (remainingProcesses []*restarter) {
+// user's programs while those ports are still open, because they are the only way to a database.
+func (s *stack) stopBehindOpenTCPPorts() {
 	functions := s.fleet.Functions()
 	if !slices.ContainsFunc(functions, hasTCPPort) {
-		return nil
+		return
 	}
 	s.drainEdges()
 	s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
 	clients := possibleTCPClients(functions)
 	s.fleet.RefuseCalls(clients)
 	s.fleet.Halt(clients)
-	remainingProcesses = stopClientProcesses(s.takeProcesses()) // afterwards, because the functions may need them
+	remainingProcesses := stopClientProcesses(s.takeProcesses()) // afterwards, because the functions may need them
+	// Each of those may be a backend or a client of a TCP server, so neither goes first.
+	var wg sync.WaitGroup
+	wg.Go(func() { shutdownAll(remainingProcesses) })
 	s.fleet.RefuseCalls(functionNames(functions))
-	s.fleet.Stop()
-	return remainingProcesses
+	s.fleet.Halt(functionNames(functions)) // unlike Stop, it disconnects a server's clients before its stop signal
+	wg.Wait()
 }
 
 // possibleTCPClients names the functions that may need a TCP server, such as a database, to save their state, and
@@ -59,7 +62,7 @@ func possibleTCPClients(functions []manifest.Function) []string {
 }
 
 // stopClientProcesses stops the processes that serve no connection, and returns the others. One of those, such as a
-// tunnel or a database, may be the backend of a TCP server, so it must outlast that server.
+// tunnel or a database, may be the backend of a TCP server, so it must not stop before that server.
 func stopClientProcesses(processes []*restarter) (servers []*restarter) {
 	var clients []*restarter
 	for _, r := range processes {
@@ -73,7 +76,8 @@ func stopClientProcesses(processes []*restarter) (servers []*restarter) {
 	return servers
 }
 
-// servesConnection reports whether a connection is open to the process's declared port, or to one on which it listens.
+// servesConnection reports whether a connection is open to the process's declared port, or to a socket on which it
+// listens.
 func (r *restarter) servesConnection() bool {
 	p := r.running.Load()
 	if p == nil {
@@ -83,9 +87,9 @@ func (r *restarter) servesConnection() bool {
 		return true
 	}
 	listeners, _ := ports.ListListeners() // after an error, the process counts as a client
-	return slices.ContainsFunc(ports.SocketsHeldBy(p.TreePIDs(false), listeners), func(s ports.Socket) bool {
-		return ports.HasConnections(s.Port)
-	})
+	pids := p.TreePIDs(false)
+	hasConnections := func(s ports.Socket) bool { return ports.HasConnections(s.Port) }
+	return slices.ContainsFunc(ports.SocketsHeldBy(pids, listeners), hasConnections) || ports.ServesUnixConnection(pids)
 }
 
 // drainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.

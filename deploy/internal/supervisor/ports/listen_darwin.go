@@ -103,6 +103,9 @@ func FindOwner(socket Socket) (pid int, name string) {
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
+// ServesUnixConnection always returns false, because only Linux is asked for the state of Unix sockets.
+func ServesUnixConnection([]int) bool { return false }
+
 // HasConnections reports whether a local TCP port has an established connection. While lsof is stalled it
 // assumes so, because callers would otherwise stop a replica that may be serving a request.
 func HasConnections(port int) bool {

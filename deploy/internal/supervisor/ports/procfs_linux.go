@@ -54,6 +54,26 @@ func HasConnections(port int) bool {
 	return false
 }
 
+// ServesUnixConnection reports whether any of the processes has accepted a connection on a Unix socket.
+func ServesUnixConnection(pids []int) bool {
+	const stateConnected = 3 // SS_CONNECTED
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return false
+	}
+	table, err := fs.NetUNIX()
+	if err != nil {
+		return false
+	}
+	var accepted []Socket
+	for _, row := range table.Rows {
+		if row.State == stateConnected && row.Path != "" { // only the server's end has the path
+			accepted = append(accepted, Socket{ID: row.Inode})
+		}
+	}
+	return len(SocketsHeldBy(pids, accepted)) > 0
+}
+
 // SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
 // daemons such as Gradle's.
 func SocketsHeldBy(pids []int, sockets []Socket) (held []Socket) {
