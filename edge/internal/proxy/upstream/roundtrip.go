@@ -240,7 +240,7 @@ func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
 	e.sawEOF = e.sawEOF || err == io.EOF // Read returns io.EOF unwrapped
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = e.upload.explainEOF(err)
+		return n, e.upload.explainEOF(err)
 	}
 	return n, err
 }
