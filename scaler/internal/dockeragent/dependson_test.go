@@ -61,7 +61,7 @@ func TestPrivateWorkerSleepsWithReachableMemberOfItsWakeGroup(t *testing.T) {
 
 func TestJobKeepsItsDependenciesWhileItsProjectIsDown(t *testing.T) {
 	t.Parallel()
-	db, renamed := containerOnNetwork("shop", "db", "proxy"), containerOnNetwork("shop", "postgres", "proxy")
+	db, web := containerOnNetwork("shop", "db", "proxy"), containerOnNetwork("shop", "web", "proxy")
 	template := map[string]string{
 		compose.LabelProject:   "shop",
 		compose.LabelService:   "report",
@@ -76,10 +76,21 @@ func TestJobKeepsItsDependenciesWhileItsProjectIsDown(t *testing.T) {
 			t.Errorf("dependencies %s = %q, want %q", when, got, want)
 		}
 	}
-	observe(d, db)
+	passTimeout := func() {
+		if last := d.jobDependencies[compose.Key{Project: "shop", Service: "report"}]; !last.partialSince.IsZero() {
+			last.partialSince = last.partialSince.Add(-partialProjectTimeout)
+		}
+	}
+	observe(d, db, web)
 	wantDependencies("at first", "db")
 	observeRemoval(d, db)
+	wantDependencies("while web is still stopping", "db")
+	observeRemoval(d, web)
+	passTimeout()
 	wantDependencies("while the project is down", "db")
-	observe(d, renamed)
+	passTimeout()
+	observe(d, web)
+	wantDependencies("while it comes up", "db")
+	passTimeout()
 	wantDependencies("once it is up without db")
 }

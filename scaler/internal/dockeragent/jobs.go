@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
@@ -30,18 +31,37 @@ func (d *Driver) JobDependencies(ctx context.Context, labels map[string]string, 
 	all := d.serviceGraph().dependenciesOfTask(labels, dependsOn)
 	key := compose.Key{Project: labels[compose.LabelProject], Service: labels[compose.LabelService]}
 	entries := labels[compose.LabelDependsOn]
-	// `docker compose down` leaves the template, whose queued runs must still wait for what the job depends on.
-	if last := d.jobDependencies[key]; last.label == entries && !d.hasFunctions(key.Project) {
+	if last := d.jobDependencies[key]; last != nil && last.label == entries && d.mayBeDown(key.Project, last) {
 		return slices.Concat(all[:len(dependsOn)], last.functions)
 	}
-	d.jobDependencies[key] = derivedDependencies{label: entries, functions: all[len(dependsOn):]}
+	d.jobDependencies[key] = &derivedDependencies{label: entries, functions: all[len(dependsOn):]}
 	return all
 }
 
+// partialProjectTimeout is how long `docker compose down` or `up` may take from one function of a project to the last.
+// Neither leaves a sign that it is at work.
+const partialProjectTimeout = 2 * time.Minute
+
 // derivedDependencies are the functions to which the depends_on label of a job's template has led.
 type derivedDependencies struct {
-	label     string
-	functions []string
+	label        string
+	functions    []string
+	partialSince time.Time // since when one of them has been missing although the project has others
+}
+
+// mayBeDown reports whether one of a job's dependencies may be missing only because its project is down. That leaves
+// the job's template, whose queued runs must still wait for them. The caller holds d.mu.
+func (d *Driver) mayBeDown(project string, last *derivedDependencies) bool {
+	isMissing := func(name string) bool { return d.serviceGraph().services[name].Spec == nil }
+	if !slices.ContainsFunc(last.functions, isMissing) {
+		return false
+	}
+	if !d.hasFunctions(project) {
+		last.partialSince = time.Time{}
+		return true
+	}
+	last.partialSince = cmp.Or(last.partialSince, time.Now())
+	return time.Since(last.partialSince) < partialProjectTimeout
 }
 
 // hasFunctions reports whether a project has the container of a function. The caller holds d.mu.
