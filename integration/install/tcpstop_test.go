@@ -155,51 +155,46 @@ functions:
 	query.Wait()
 }
 
-// storeClient is a server that keeps a connection to Redis, through which it saves its state when it is asked to stop.
-// It waits first, so that a Redis that is stopped at the same time is gone. Its arguments are the two ports.
+// storeClient is a server that saves its state in Redis when it is asked to stop. It waits first, so that a Redis that
+// is stopped at the same time is gone. Its arguments are its own port and the port or Unix socket of Redis. With a third,
+// it closes its first connection, as a pool does with an idle one.
 const storeClient = `const net = require('node:net')
 const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
-function connect() {
-  const address = require('node:fs').existsSync('unix') ? 'store.sock' : {port: process.argv[3], host: '127.0.0.1'}
-  const store = net.connect(address).on('error', () => setTimeout(connect, 50))
-  store.on('connect', () => {
-    log('server connected')
-    net.createServer(c => c.on('error', () => {}).resume()).listen(process.argv[2], '127.0.0.1')
-    store.on('data', reply => (log('server got ' + reply), process.exit())).on('close', () => process.exit())
-    process.on('SIGTERM', () => setTimeout(() => store.write('SET state saved\r\n'), 500))
+const [ownPort, address, closesIdle] = process.argv.slice(2)
+const dial = () => net.connect(isNaN(address) ? address : {port: address, host: '127.0.0.1'})
+function start() {
+  const first = dial().on('error', () => setTimeout(start, 50))
+  first.on('connect', () => {
+    if (closesIdle) first.end()
+    net.createServer(c => c.on('error', () => {}).resume()).listen(ownPort, '127.0.0.1', () => log('server connected'))
+    process.on('SIGTERM', () => setTimeout(() => {
+      const store = closesIdle ? dial() : first
+      if (store.destroyed) process.exit()
+      store.on('data', reply => (log('server got ' + reply), process.exit())).on('error', () => process.exit())
+      store.write('SET state saved\r\n')
+    }, 500))
   })
 }
-connect()
+start()
 `
 
-// patientStore serves its open connections after SIGTERM, as PostgreSQL does. If the file "unix" exists, it and its
-// client use a Unix socket.
-const patientStore = `const isUnix = require('node:fs').existsSync('unix')
-const server = require('node:net').createServer(c => c.on('error', () => {}).on('data', () => c.write('+OK')))
-server.listen(isUnix ? 'store.sock' : {port: process.argv[2], host: '127.0.0.1'})
-process.on('SIGTERM', () => server.close())
-`
-
-func TestStoreOutlastsTheTCPServerThatUsesIt(t *testing.T) {
+func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "redis-server", "node")
-	const manifest = `
-functions:
-  server:
-    command: [node, server.js, "{port}", "%[2]d"]
-    health: {tcp: true}
-    annotations:
-      SlimFaas/Listen: %[1]d/tcp
-`
-	for name, store := range map[string]string{
-		"dependency": `      SlimFaas/DependsOn: store
-  store: {command: "redis-server --bind 127.0.0.1 --port %[2]d", annotations: {SlimFaas/Port: "%[2]d"}}`,
-		"dependency with a TCP port": `      SlimFaas/DependsOn: store
-  store: {command: "redis-server --bind 127.0.0.1 --port {port}", annotations: {SlimFaas/Listen: %[2]d/tcp}}`,
-		"process": `processes:
-  store: {command: [node, store.js, "%[2]d"]}`,
-		"process on a Unix socket": `processes:
-  store: {command: [sh, -c, "touch unix; exec node store.js"]}`,
+	// The first port is the server's, and the second the store's.
+	const server = `server: {command: "node server.js {port} %[2]d", health: {tcp: true}, annotations: {SlimFaas/Listen: %[1]d/tcp`
+	const redis = `store: {command: "redis-server --bind 127.0.0.1 --port %[2]d"`
+	const redisWithTCPPort = `store: {command: "redis-server --port {port} --bind 127.0.0.1", annotations: {SlimFaas/Listen: %[2]d/tcp}}`
+	for name, c := range map[string]struct{ functions, processes string }{
+		"dependency":                 {server + ", SlimFaas/DependsOn: store}}, " + redis + `, annotations: {SlimFaas/Port: "%[2]d"}}`, ""},
+		"dependency with a TCP port": {server + ", SlimFaas/DependsOn: store}}, " + redisWithTCPPort, ""},
+		"process":                    {server + "}}", redis + "}"},
+		"process without a client":   {strings.Replace(server, "%[2]d", "%[2]d idle", 1) + "}}", redis + "}"},
+		"process on a Unix socket": {
+			strings.Replace(server, "%[2]d", "store.sock", 1) + "}}",
+			`store: {command: "redis-server --port 0 --unixsocket store.sock --dbfilename %[2]d.rdb"}`,
+		},
+		"the server is a process": {redisWithTCPPort, `server: {command: "node server.js %[1]d %[2]d"}`},
 	} {
 		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 			t.Run(name+", "+projects, func(t *testing.T) {
@@ -207,12 +202,13 @@ functions:
 				if hasNeighbor {
 					m.Up(t, writeApp(t, "blog", map[string]string{"index.html": "ok"}))
 				}
+				manifest := "functions: {" + c.functions + "}\nprocesses: {" + c.processes + "}"
 				up := m.Up(t, writeApp(t, "shop", map[string]string{
 					"server.js":           storeClient,
-					"store.js":            patientStore,
-					"slimfaas.local.yaml": fmt.Sprintf(manifest+store, unusedPort(t), unusedPort(t)),
+					"slimfaas.local.yaml": fmt.Sprintf(manifest, unusedPort(t), unusedPort(t)),
 				}))
-				up.runCLI("wake", "server", "--wait", waitTimeout.String())
+				firstFunction, _, _ := strings.Cut(c.functions, ":")
+				up.runCLI("wake", firstFunction, "--wait", waitTimeout.String())
 				up.awaitEvent("server connected", 1)
 				up.runCLI("down")
 				if got, want := readEventLog(up.dir), "server got +OK"; !strings.Contains(got, want) {

@@ -1,10 +1,10 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -29,13 +29,10 @@ func (s *stack) stopBehindOpenTCPPorts() {
 	clients := possibleTCPClients(functions)
 	s.fleet.RefuseCalls(clients)
 	s.fleet.Halt(clients)
-	remainingProcesses := stopClientProcesses(s.takeProcesses()) // afterwards, because the functions may need them
-	// Each of those may be a backend or a client of a TCP server, so neither goes first.
-	var wg sync.WaitGroup
-	wg.Go(func() { shutdownAll(remainingProcesses) })
+	backends := stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
 	s.fleet.RefuseCalls(functionNames(functions))
 	s.fleet.Halt(functionNames(functions)) // unlike Stop, it disconnects a server's clients before its stop signal
-	wg.Wait()
+	shutdownAll(backends)
 }
 
 // possibleTCPClients names the functions that may need a TCP server, such as a database, to save their state, and
@@ -61,12 +58,20 @@ func possibleTCPClients(functions []manifest.Function) []string {
 	return slices.DeleteFunc(functionNames(functions), func(name string) bool { return isServer[name] })
 }
 
-// stopClientProcesses stops the processes that serve no connection, and returns the others. One of those, such as a
-// tunnel or a database, may be the backend of a TCP server, so it must not stop before that server.
-func stopClientProcesses(processes []*restarter) (servers []*restarter) {
+// stopClientProcesses stops the processes that are connected to a TCP server among the functions, or listen on nothing.
+// It returns the others. One of those, such as a tunnel or a database, may be that server's backend.
+func stopClientProcesses(processes []*restarter, functions []manifest.Function) (servers []*restarter) {
+	var serverPorts []int
+	for _, f := range functions {
+		for _, listen := range f.Spec.Listen {
+			if listen.TCP {
+				serverPorts = append(serverPorts, listen.Port, cmp.Or(listen.ReplicaPort, f.Spec.Port))
+			}
+		}
+	}
 	var clients []*restarter
 	for _, r := range processes {
-		if r.servesConnection() {
+		if r.mayBeBackend(serverPorts) {
 			servers = append(servers, r)
 		} else {
 			clients = append(clients, r)
@@ -76,20 +81,19 @@ func stopClientProcesses(processes []*restarter) (servers []*restarter) {
 	return servers
 }
 
-// servesConnection reports whether a connection is open to the process's declared port, or to a socket on which it
-// listens.
-func (r *restarter) servesConnection() bool {
+// mayBeBackend reports whether the process listens, and has no connection to any of serverPorts.
+func (r *restarter) mayBeBackend(serverPorts []int) bool {
 	p := r.running.Load()
 	if p == nil {
 		return false
 	}
-	if r.port != 0 && ports.HasConnections(r.port) { // a container engine may listen for it
-		return true
-	}
-	listeners, _ := ports.ListListeners() // after an error, the process counts as a client
 	pids := p.TreePIDs(false)
-	hasConnections := func(s ports.Socket) bool { return ports.HasConnections(s.Port) }
-	return slices.ContainsFunc(ports.SocketsHeldBy(pids, listeners), hasConnections) || ports.ServesUnixConnection(pids)
+	if slices.ContainsFunc(serverPorts, func(port int) bool { return port != 0 && ports.IsConnectedTo(pids, port) }) {
+		return false
+	}
+	listeners, _ := ports.ListListeners() // after an error, only a declared port counts
+	// A container engine may listen on the declared port for it.
+	return r.port != 0 || len(ports.SocketsHeldBy(pids, listeners)) > 0 || ports.ListensOnUnixSocket(pids)
 }
 
 // drainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.

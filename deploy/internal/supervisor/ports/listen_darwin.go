@@ -103,8 +103,15 @@ func FindOwner(socket Socket) (pid int, name string) {
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
-// ServesUnixConnection always returns false, because only Linux is asked for the state of Unix sockets.
-func ServesUnixConnection([]int) bool { return false }
+// IsConnectedTo reports whether any of the processes has an end of an established connection to a TCP port.
+func IsConnectedTo(pids []int, port int) bool {
+	out, _ := lsof.run("-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp") // after an error, none is known
+	fields := strings.Fields(string(out))
+	return slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(fields, "p"+strconv.Itoa(pid)) })
+}
+
+// ListensOnUnixSocket always returns false, because only Linux is asked for the state of Unix sockets.
+func ListensOnUnixSocket([]int) bool { return false }
 
 // HasConnections reports whether a local TCP port has an established connection. While lsof is stalled it
 // assumes so, because callers would otherwise stop a replica that may be serving a request.

@@ -54,9 +54,21 @@ func HasConnections(port int) bool {
 	return false
 }
 
-// ServesUnixConnection reports whether any of the processes has accepted a connection on a Unix socket.
-func ServesUnixConnection(pids []int) bool {
-	const stateConnected = 3 // SS_CONNECTED
+// IsConnectedTo reports whether any of the processes has an established connection to a TCP port on this machine.
+func IsConnectedTo(pids []int, port int) bool {
+	table, _ := readTCPTables() // a missing table has no connections
+	var connections []Socket
+	for _, row := range table {
+		if row.St == stateEstablished && int(row.RemPort) == port && row.RemAddr.IsLoopback() {
+			connections = append(connections, Socket{ID: row.Inode})
+		}
+	}
+	return len(SocketsHeldBy(pids, connections)) > 0
+}
+
+// ListensOnUnixSocket reports whether any of the processes listens on a Unix socket.
+func ListensOnUnixSocket(pids []int) bool {
+	const flagListening = 1 << 16 // __SO_ACCEPTCON
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return false
@@ -65,13 +77,13 @@ func ServesUnixConnection(pids []int) bool {
 	if err != nil {
 		return false
 	}
-	var accepted []Socket
+	var listeners []Socket
 	for _, row := range table.Rows {
-		if row.State == stateConnected && row.Path != "" { // only the server's end has the path
-			accepted = append(accepted, Socket{ID: row.Inode})
+		if row.Flags&flagListening != 0 {
+			listeners = append(listeners, Socket{ID: row.Inode})
 		}
 	}
-	return len(SocketsHeldBy(pids, accepted)) > 0
+	return len(SocketsHeldBy(pids, listeners)) > 0
 }
 
 // SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
