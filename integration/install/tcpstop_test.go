@@ -156,8 +156,8 @@ functions:
 }
 
 // storeClient is a server that saves its state in Redis when it is asked to stop. It waits first, so that a Redis that
-// is stopped at the same time is gone. Its arguments are its own port and the port or Unix socket of Redis. With a third,
-// it closes its first connection, as a pool does with an idle one.
+// is stopped at the same time is gone. Its arguments are its own port and the port or Unix socket of Redis. With a
+// third, it closes its first connection, as a pool does with an idle one.
 const storeClient = `const net = require('node:net')
 const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
 const [ownPort, address, closesIdle] = process.argv.slice(2)

@@ -88,15 +88,16 @@ type Driver struct {
 	services            map[string]*serviceContainer // by container ID
 	deployments         *compose.Tracker
 	renames             renames
-	inspectProblems     map[string]string                    // by container ID
-	jobDependencies     map[compose.Key]*derivedDependencies // by job
-	lenientJobs         map[string][]string                  // by function: the jobs that do not wait for it if it has failed
-	cachedGraph         *serviceGraph                        // nil if it is outdated
-	ambiguousNames      []wire.LocalAmbiguousName            // among the services
-	execs               map[string]execSession               // by exec ID
-	restoredStopCauses  map[string]plan.StopCause            // why containers had stopped, by ID, as loaded from the state file
-	savedState          []byte                               // as last written to the state file
-	savedStartTimes     map[string]time.Time                 // start times in the state file, by container ID; see savedState
+	inspectProblems     map[string]string         // by container ID
+	lenientJobs         map[string][]string       // by function: the jobs that do not wait for it if it has failed
+	cachedGraph         *serviceGraph             // nil if it is outdated
+	ambiguousNames      []wire.LocalAmbiguousName // among the services
+	execs               map[string]execSession    // by exec ID
+	restoredStopCauses  map[string]plan.StopCause // why containers had stopped, by ID, as loaded from the state file
+	savedState          []byte                    // as last written to the state file
+	savedStartTimes     map[string]time.Time      // start times in the state file, by container ID; see savedState
+
+	jobDependencies map[compose.Key]*derivedDependencies // by job
 
 	names           names.Registry
 	savedNames      []names.Entry // as last written to the names file
