@@ -52,11 +52,10 @@ func main() {
 		os.Args = append([]string{"queue"}, args...)
 		mainByProgramName["queue"]()
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	// The handler stays until the exit, so that a late signal cannot replace the exit status.
+	ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
-	status := cli.Main(ctx, newRootCommand(t.Environ, defaultPorts), os.Args[1:], t)
-	stop()
-	os.Exit(status)
+	os.Exit(cli.Main(ctx, newRootCommand(t.Environ, defaultPorts), os.Args[1:], t))
 }
 
 // newRootCommand returns the command tree. ports are the local ports on which to look for an edge, the
