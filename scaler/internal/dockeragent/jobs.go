@@ -31,8 +31,16 @@ func (d *Driver) JobDependencies(ctx context.Context, labels map[string]string, 
 	all := d.serviceGraph().dependenciesOfTask(labels, dependsOn)
 	key := compose.Key{Project: labels[compose.LabelProject], Service: labels[compose.LabelService]}
 	entries := labels[compose.LabelDependsOn]
-	if last := d.jobDependencies[key]; last != nil && last.label == entries && d.mayBeDown(key.Project, last) {
-		return slices.Concat(all[:len(dependsOn)], last.functions)
+	// `docker compose down` leaves the job's template, whose queued runs must still wait for its dependencies.
+	if last := d.jobDependencies[key]; last != nil && last.label == entries && d.lacksAny(last.functions) {
+		if d.hasFunctions(key.Project) {
+			last.partialSince = cmp.Or(last.partialSince, time.Now())
+		} else {
+			last.partialSince = time.Time{}
+		}
+		if last.partialSince.IsZero() || time.Since(last.partialSince) < partialProjectTimeout {
+			return slices.Concat(all[:len(dependsOn)], last.functions)
+		}
 	}
 	d.jobDependencies[key] = &derivedDependencies{label: entries, functions: all[len(dependsOn):]}
 	return all
@@ -49,19 +57,9 @@ type derivedDependencies struct {
 	partialSince time.Time // since when one of them has been missing although the project has others
 }
 
-// mayBeDown reports whether one of a job's dependencies may be missing only because its project is down. That leaves
-// the job's template, whose queued runs must still wait for them. The caller holds d.mu.
-func (d *Driver) mayBeDown(project string, last *derivedDependencies) bool {
-	isMissing := func(name string) bool { return d.serviceGraph().services[name].Spec == nil }
-	if !slices.ContainsFunc(last.functions, isMissing) {
-		return false
-	}
-	if !d.hasFunctions(project) {
-		last.partialSince = time.Time{}
-		return true
-	}
-	last.partialSince = cmp.Or(last.partialSince, time.Now())
-	return time.Since(last.partialSince) < partialProjectTimeout
+// lacksAny reports whether one of the functions has no container. The caller holds d.mu.
+func (d *Driver) lacksAny(functions []string) bool {
+	return slices.ContainsFunc(functions, func(name string) bool { return d.serviceGraph().services[name].Spec == nil })
 }
 
 // hasFunctions reports whether a project has the container of a function. The caller holds d.mu.
