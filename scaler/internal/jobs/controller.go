@@ -219,7 +219,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		}
 		decoded.Spec.DependsOn = t.ResolveDependencies(jobs[decoded.Job].Namespace, decoded.Spec.DependsOn)
 		if !decoded.HasBegun && len(decoded.Spec.DependsOn) > 0 {
-			decoded.DependencyErr = cmp.Or(t.checkDependenciesRemain(decoded, jobs[decoded.Job]),
+			decoded.DependencyErr = cmp.Or(t.trackDependencies(decoded, jobs[decoded.Job]),
 				t.CheckDependencies(decoded.Spec.DependsOn))
 		}
 		input.Runs = append(input.Runs, decoded)

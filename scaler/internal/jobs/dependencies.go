@@ -8,11 +8,11 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// checkDependenciesRemain returns an error if one of a queued run's dependencies has been removed while the run waited,
-// as by `docker compose down`, which leaves the job's template. An unknown function counts as ready, so the run would
-// otherwise start without it. Later runs never knew that function, and do not wait. Neither does any run once its job
-// no longer lists the function, as after a rename.
-func (t *leaderTerm) checkDependenciesRemain(run Run, itsJob orchestrator.Job) error {
+// trackDependencies records how many of a queued run's dependencies exist. It returns an error if one has been removed
+// while the run waited, as by `docker compose down`, which leaves the job's template. An unknown function counts as
+// ready, so the run would otherwise start without it. Later runs never knew that function, and do not wait. Neither
+// does any run once its job no longer lists the function, as after a rename.
+func (t *leaderTerm) trackDependencies(run Run, itsJob orchestrator.Job) error {
 	unknown := slices.DeleteFunc(slices.Clone(run.Spec.DependsOn), func(function string) bool {
 		return len(t.DependencyWarnings(function)) == 0
 	})
