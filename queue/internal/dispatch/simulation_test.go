@@ -397,7 +397,7 @@ func (s *simulation) checkIsolation(onReplica []*attempt) {
 		}
 	}
 	if lostCount > 1 {
-		s.t.Fatalf("%d lost calls run on one replica", lostCount)
+		s.t.Fatalf("%d lost calls run on one replica, want at most 1", lostCount)
 	}
 }
 
