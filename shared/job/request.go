@@ -191,6 +191,9 @@ var variableNamePattern = regexp.MustCompile(`^[A-Za-z_.-][A-Za-z0-9_.-]{0,252}$
 // allowsReference reports whether the configuration refers to the same Secret or ConfigMap as variable.
 // References to pod fields are not secret and are always permitted.
 func (c Configuration) allowsReference(variable Variable) bool {
+	if variable.SecretRef == nil && variable.ConfigMapRef == nil {
+		return true
+	}
 	return slices.ContainsFunc(c.Environments, func(configured Variable) bool {
 		switch {
 		case variable.SecretRef != nil:
@@ -199,7 +202,7 @@ func (c Configuration) allowsReference(variable Variable) bool {
 			return configured.ConfigMapRef != nil && configured.ConfigMapRef.Name == variable.ConfigMapRef.Name
 		}
 		return false
-	}) || (variable.SecretRef == nil && variable.ConfigMapRef == nil)
+	})
 }
 
 // AllowsImage reports whether an already accepted run may be executed with image: it is the job's own image,

@@ -14,10 +14,13 @@ func MayPublish(c *wire.StreamCaller, s Scope) bool {
 	if !s.Private {
 		return true
 	}
-	if c.GetInNamespace() {
-		return c.GetNamespace() == s.Namespace && (c.GetTrusted() || c.GetInternal())
+	if !c.GetInNamespace() {
+		return c.GetInternal()
 	}
-	return c.GetInternal()
+	if c.GetNamespace() != s.Namespace {
+		return false
+	}
+	return c.GetTrusted() || c.GetInternal()
 }
 
 // MayRead reports whether a caller may see a stream, its messages and its subscriptions.

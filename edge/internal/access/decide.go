@@ -99,7 +99,9 @@ func decideCall(p *Principal, r Resource) Decision {
 	switch {
 	case isPublic && !needsKey, p.isInternalTo(r.Function):
 		return Allow
-	case !isPublic && (!p.relaysTo(r.Function) || hasPrivateRule(spec, r.Path)):
+	case !isPublic && !p.relaysTo(r.Function):
+		return Deny
+	case !isPublic && hasPrivateRule(spec, r.Path):
 		return Deny
 	case !needsKey:
 		return Allow
@@ -134,7 +136,10 @@ func decideStoredCall(p *Principal, r Resource) Decision {
 // requireKeyIfExternal admits everyone, but external callers only with a key if the edge has keys. If f is nil, it is
 // enough to be internal in any namespace.
 func requireKeyIfExternal(p *Principal, f Function) Decision {
-	if !p.lacksKey() || p.isInternalTo(f) || (f == nil && p.isTrustedReplica()) {
+	if !p.lacksKey() || p.isInternalTo(f) {
+		return Allow
+	}
+	if f == nil && p.isTrustedReplica() {
 		return Allow
 	}
 	return DenyNoKey
@@ -181,9 +186,15 @@ func maySee(p *Principal, action Action, f Function) bool {
 	case SeeVersion:
 		return p.onInternalListener || p.isInternal || p.isOperator
 	case SeeReplicaCount:
-		return (f != nil && f.Spec().DefaultVisibility == function.Public) || maySee(p, SeeSettings, f)
+		if f != nil && f.Spec().DefaultVisibility == function.Public {
+			return true
+		}
+		return maySee(p, SeeSettings, f)
 	case SeeScaling:
-		return (maySee(p, SeeVersion, f) && maySee(p, SeeReplicaCount, f)) || p.isInternalTo(f)
+		if p.isInternalTo(f) {
+			return true
+		}
+		return maySee(p, SeeVersion, f) && maySee(p, SeeReplicaCount, f)
 	case SeeSettings:
 		return p.isOperator || p.isInternalTo(f)
 	case SeeDependencies:

@@ -65,8 +65,13 @@ func (p *Principal) SeeFailuresLike(other Caller) { p.seesFailures = other.isInt
 // MayGainPermissions reports whether the principal would have more permissions if its address turned out to be that
 // of a replica or job run that has just started.
 func (p *Principal) MayGainPermissions() bool {
-	mayBeRelay := p.mayBeRelay && !p.Addr.IsLoopback()
-	return !p.isInternal && (!p.fromWebPage || mayBeRelay) && !p.ViaTrustedProxy
+	if p.isInternal || p.ViaTrustedProxy {
+		return false
+	}
+	if p.fromWebPage {
+		return p.mayBeRelay && !p.Addr.IsLoopback()
+	}
+	return true
 }
 
 // isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.
@@ -79,12 +84,18 @@ func (p *Principal) isInternalToAny() bool { return p.isInternal || p.isTrustedR
 
 // isInternalTo reports whether the principal is internal to f. If f is nil, it must be internal in all namespaces.
 func (p *Principal) isInternalTo(f Function) bool {
-	return p.isInternal || (f != nil && !p.fromWebPage && f.Trusts(p.Addr))
+	if p.isInternal {
+		return true
+	}
+	return f != nil && !p.fromWebPage && f.Trusts(p.Addr)
 }
 
 // operates reports whether the principal is an operator on a listener that serves operators.
 func (p *Principal) operates() bool {
-	return p.isOperator && (p.onInternalListener || p.settings.OperatorRoutesOnPublic)
+	if !p.isOperator {
+		return false
+	}
+	return p.onInternalListener || p.settings.OperatorRoutesOnPublic
 }
 
 // lacksKey reports whether the edge has API keys, and the principal has sent none of them.

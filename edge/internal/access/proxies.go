@@ -13,7 +13,10 @@ type NamedProxies interface {
 // TrustsProxy reports whether a is the address of a trusted proxy.
 func (r Rules) TrustsProxy(a netip.Addr) bool {
 	a = normalizeAddr(a)
-	return anyPrefixContains(r.TrustedProxies, a) || (r.hasProxyName(a) && !r.NamedProxies.IsReplica(a))
+	if anyPrefixContains(r.TrustedProxies, a) {
+		return true
+	}
+	return r.hasProxyName(a) && !r.NamedProxies.IsReplica(a)
 }
 
 func (r Rules) hasProxyName(a netip.Addr) bool {

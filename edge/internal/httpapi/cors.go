@@ -79,7 +79,10 @@ func (a *API) functionDecidingCORS(requestRoute route.Route) *replica.Function {
 		return nil
 	}
 	f, ok := a.FindFunction(requestRoute.Name)
-	if !ok || (!requestRoute.RoutedByHost && f.Spec().PathVisibility(requestRoute.Subpath) != function.Public) {
+	if !ok {
+		return nil
+	}
+	if !requestRoute.RoutedByHost && f.Spec().PathVisibility(requestRoute.Subpath) != function.Public {
 		return nil
 	}
 	return f

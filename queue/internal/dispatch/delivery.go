@@ -46,7 +46,13 @@ func isForPrivatePath(call fsm.Call, spec *function.Specification, payload []byt
 // isForOtherNamespace reports whether an attempt delivers a stream message that its function must not get.
 func (d *Dispatcher) isForOtherNamespace(att *attempt, functionName string, isForWorker bool) bool {
 	delivery, isDelivery := stream.DeliveryOf(att.Call)
-	return isDelivery && (delivery.Private || isForWorker) && d.config.BelongsToOtherNamespace(att.ID, functionName)
+	if !isDelivery {
+		return false
+	}
+	if !delivery.Private && !isForWorker {
+		return false
+	}
+	return d.config.BelongsToOtherNamespace(att.ID, functionName)
 }
 
 // readPayload returns the stored request that an edge sends for an attempt. If the call delivers a stream message,

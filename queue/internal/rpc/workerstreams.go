@@ -43,8 +43,9 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 	for _, wanted := range spec.SubscribeStreams {
 		stream := state.Stream(wanted.Name)
 		isPrivate := spec.VisibilityOnJoining(wanted, stream != nil && stream.Info().Private) != function.Public
+		joinsPublicStream := stream != nil && !stream.Info().Private && !isPrivate
 		switch {
-		case spec.JoinsStreamsOnly && (stream == nil || isPrivate || stream.Info().Private):
+		case spec.JoinsStreamsOnly && !joinsPublicStream:
 			// The reason must not reveal that a private stream exists. The refusal is temporary also because a
 			// replica that has just started is taken for external.
 			return false, "an external worker may subscribe only to public streams that exist"

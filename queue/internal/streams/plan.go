@@ -125,11 +125,21 @@ func (p *planner) planCreation(name string, requests []request) {
 		case !r.isComplete:
 		case reason != "":
 			p.refuse(name, r, reason)
-		case i != creator && r.isPrivate() == isPrivate &&
-			(!isPrivate || (!r.joinsOnly && r.namespace == requests[creator].namespace)):
+		case i != creator && r.mayJoinNewStream(isPrivate, requests[creator].namespace):
 			p.addSubscription(name, r, false)
 		}
 	}
+}
+
+// mayJoinNewStream reports whether r may subscribe to a stream that a function of the namespace is creating.
+func (r request) mayJoinNewStream(isPrivate bool, namespace string) bool {
+	if r.isPrivate() != isPrivate {
+		return false
+	}
+	if !isPrivate {
+		return true
+	}
+	return !r.joinsOnly && r.namespace == namespace
 }
 
 // planRequests starts or updates the subscriptions that functions declare for an existing stream.
