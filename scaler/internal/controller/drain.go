@@ -19,7 +19,7 @@ import (
 func (t *leaderTerm) advanceDrain(
 	now time.Time, f *workload.Function, st *functionState, scaleDownBlocker string,
 ) drain.Action {
-	currentScale := st.currentScale(f)
+	currentScale := st.refreshScale(f)
 	st.pruneStoppingReplicas(now, f, currentScale)
 	st.waitingFor = ""
 	if st.drain == nil {

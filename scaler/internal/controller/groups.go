@@ -29,7 +29,7 @@ func (t *leaderTerm) planTurns(
 		i, _ := slices.BinarySearchFunc(inputs, name, func(f *decide.Function, name string) int {
 			return strings.Compare(f.Name, name)
 		})
-		st.plannedRevision = st.currentScale(f).Revision
+		st.plannedRevision = st.refreshScale(f).Revision
 		if inputs[i].RequestedReplicas > 0 {
 			st.startUnconfirmedUntil = time.Time{}
 		}

@@ -49,7 +49,7 @@ func (t *leaderTerm) pauseRefusal(name string) string {
 func (t *leaderTerm) stopFrozenIfPaused(
 	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
 ) time.Time {
-	current := st.currentScale(f)
+	current := st.refreshScale(f)
 	mustStop := f.HasFrozenReplica && st.decisionInput.Paused && st.decision.Kind != decide.Unmanaged
 	if !mustStop || current.DesiredReplicas > 0 || st.scaleRequestInFlight {
 		return time.Time{}

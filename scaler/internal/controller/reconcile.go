@@ -216,7 +216,7 @@ func (t *leaderTerm) updateDecisionInputs(
 			ExternalAutoscaler: fn.ExternalAutoscaler,
 			StoppedByUser:      fn.StoppedByUser,
 			ExitedSuccessfully: fn.RanToCompletion,
-			RequestedReplicas:  st.currentScale(fn).DesiredReplicas,
+			RequestedReplicas:  st.refreshScale(fn).DesiredReplicas,
 			ReadyReplicas:      fn.ReadyReplicas(),
 			ExistingReplicas:   fn.ExistingReplicas(),
 			SchedulingFailure:  fn.SchedulingFailure(),
@@ -337,9 +337,9 @@ func maxTime(a, b time.Time) time.Time {
 	return a
 }
 
-// currentScale returns the newest known replica count and revision of a function: those from the
-// orchestrator's watch, unless the response to a scale request was newer.
-func (st *functionState) currentScale(f *workload.Function) orchestrator.ScaleResult {
+// refreshScale forgets the response to a scale request once the orchestrator's watch has caught up with it. It returns
+// the newest known replica count and revision of the function: those of that response, or else those of the watch.
+func (st *functionState) refreshScale(f *workload.Function) orchestrator.ScaleResult {
 	if st.lastScaleResponse != nil && f.Revision != st.lastScaleResponse.Revision &&
 		slices.Contains(st.staleRevisions, f.Revision) {
 		return *st.lastScaleResponse

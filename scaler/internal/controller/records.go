@@ -63,7 +63,7 @@ func (t *leaderTerm) publishReplicaChanges() {
 // updateRecord builds the function's record and stores it in the function table. It returns nil if nothing
 // has changed.
 func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
-	requestedReplicas := st.currentScale(f).DesiredReplicas
+	requestedReplicas := st.refreshScale(f).DesiredReplicas
 	draining := st.stoppingReplicas
 	if st.drain != nil {
 		draining = append(slices.Clone(draining), st.drain.Victims...)

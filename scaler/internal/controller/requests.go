@@ -59,7 +59,7 @@ type taskResult struct {
 func (t *leaderTerm) planScaleUp(
 	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
 ) time.Time {
-	current := st.currentScale(f)
+	current := st.refreshScale(f)
 	targetReplicas := st.decision.Replicas
 	if st.scaleRequestInFlight {
 		return time.Time{}
@@ -126,7 +126,7 @@ func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function,
 		Victims:    stoppableNames(st.drain),
 		ForceStop:  st.restart.IsReplacing() || st.decisionInput.Paused,
 		Epoch:      t.epoch,
-		IfRevision: st.currentScale(f).Revision,
+		IfRevision: st.refreshScale(f).Revision,
 	})
 }
 
@@ -152,7 +152,7 @@ func (t *leaderTerm) sendScaleRequest(
 	request.Reason = st.decision.Reason
 	st.scaleRequestInFlight = true
 	t.requestsInFlight++
-	replicasBefore := st.currentScale(f).DesiredReplicas
+	replicasBefore := st.refreshScale(f).DesiredReplicas
 	t.Log.Info("scaling", "fn", f.Name, "from", replicasBefore, "to", request.Replicas, "victims", request.Victims,
 		"reason", st.decision.Reason)
 	var confirmations []orchestrator.ScaleRequest

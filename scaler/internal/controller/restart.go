@@ -64,7 +64,7 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 func (st *functionState) restartInput(now time.Time, f *workload.Function) restart.Input {
 	in := restart.Input{
 		Now:                 now,
-		RequestedReplicas:   st.currentScale(f).DesiredReplicas,
+		RequestedReplicas:   st.refreshScale(f).DesiredReplicas,
 		Stopping:            st.stoppingReplicas,
 		CannotChooseVictims: f.Kind == "StatefulSet" || f.ExternalAutoscaler != "",
 		HasOnlyOldReady:     f.HasOnlyOldReady,

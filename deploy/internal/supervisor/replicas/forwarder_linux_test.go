@@ -49,7 +49,7 @@ func TestOnlyALiveMarkRulesOutAForwarder(t *testing.T) {
 			_, isOpen := ports.FindListenerOnPort(port, others)
 			return isOpen
 		})
-		if _, got := tracker.findForwarderSocket(port, others, time.Now().Add(forwarderSocketDelay)); got != want {
+		if _, got := tracker.selectForwarderSocket(port, others, time.Now().Add(forwarderSocketDelay)); got != want {
 			t.Errorf("a listener with %s is a forwarder: %t, want %t", variable, got, want)
 		}
 	}

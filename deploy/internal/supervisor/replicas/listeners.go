@@ -122,13 +122,13 @@ func (l *listenerTracker) scan(
 	return own, others, nil
 }
 
-// findForwarderSocket looks among others, the foreign sockets that scan returned, for one that listens on
+// selectForwarderSocket looks among others, the foreign sockets that scan returned, for one that listens on
 // behalf of the process. It must be on the port assigned to the process, be younger than the process, and not
-// belong to another process that SlimFaas started.
+// belong to another process that SlimFaas started. A socket of such a process is ruled out for later calls too.
 //
 // Such a socket appears with `docker run -p {port}:80`, where the Docker engine listens. A program's own
 // socket also looks foreign if the program does not let others inspect its open files.
-func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
+func (l *listenerTracker) selectForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
 		foreign := l.foreignSockets[s.ID]
 		if s.Port != port || foreign == nil || foreign.forwarderCandidateSince.IsZero() ||

@@ -43,7 +43,7 @@ type monitor struct {
 	port             int    // 0 until the process listens
 	lastPort         int    // like port, but kept after the process has closed it
 	portReason       string // explains to the user why the port differs from $PORT
-	isForwarded      bool   // the socket at that address is a forwarder's; see findForwarderSocket
+	isForwarded      bool   // the socket at that address is a forwarder's; see selectForwarderSocket
 	addressPublished bool
 
 	// These are set only for a process that the fleet started, and not for a debugUrl.
@@ -236,7 +236,7 @@ func (m *monitor) findForwarder(others []ports.Socket, now time.Time) (ports.Soc
 	if hasServedItself && m.portSelector.annotationPort != 0 {
 		return ports.Socket{}, false
 	}
-	return m.listeners.findForwarderSocket(m.portSelector.expectedPort(), others, now)
+	return m.listeners.selectForwarderSocket(m.portSelector.expectedPort(), others, now)
 }
 
 // isPortTaken reports whether another program listens on port instead of the process.

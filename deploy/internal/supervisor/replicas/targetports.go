@@ -18,7 +18,7 @@ func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []por
 			return nil
 		}
 		candidates := own
-		forwarder, hasForwarder := m.listeners.findForwarderSocket(port, others, now)
+		forwarder, hasForwarder := m.listeners.selectForwarderSocket(port, others, now)
 		if hasForwarder {
 			candidates = []ports.Socket{forwarder}
 		}
