@@ -220,18 +220,24 @@ func (x *exchange) awaitContinue(resp *http.Response) {
 	}
 }
 
+// acknowledgedUpload is an upload that may go on after the function's response.
+type acknowledgedUpload struct {
+	conn          upstream.Exchange
+	stopCanceling func() bool // keeps a caller's disconnect from closing conn
+}
+
 // awaitAcknowledgedUpload waits for an upload that outlives the function's response. Call it before the end of that
 // response is written, because many callers stop sending when they see the end.
 func (x *exchange) awaitAcknowledgedUpload() {
-	stopCanceling := x.stopCancelingUpload
-	x.stopCancelingUpload = nil
-	if stopCanceling == nil || !x.isUploading() {
+	upload := x.acknowledgedUpload
+	x.acknowledgedUpload = acknowledgedUpload{}
+	if upload.conn == nil || !x.isUploading() {
 		return
 	}
 	// The caller may leave as soon as it has sent the last byte. This also keeps the connection from being reused, as
 	// the replica might take a body that it has not read for the next request.
-	stopCanceling()
-	upstream.AwaitUpload(x.bodyReader.Load().closed, &x.bodyBytesRead)
+	upload.stopCanceling()
+	upstream.AwaitUpload(x.bodyReader.Load().closed, upload.conn, &x.bodyBytesRead)
 }
 
 // isUploading reports whether an attempt is still sending the request body.

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -87,4 +89,52 @@ func TestCallerIsAskedForAcknowledgedBody(t *testing.T) {
 		}
 	}
 	p.waitForIdle(t)
+}
+
+// The function reads too slowly to unblock a write within the stall timeout. That needs the kernel's socket buffers,
+// and so real time.
+func TestSlowReaderGetsWholeAcknowledgedBody(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	const size, bytesPerSecond, slowSeconds = 16 << 20, 40_000, 18
+	for name, send := range map[string]func(t *testing.T, address string) error{
+		"sync call": func(t *testing.T, address string) error {
+			resp, err := http.Post("http://"+startProxy(t, address).addr+"/function/fib", "",
+				bytes.NewReader(make([]byte, size)))
+			if err != nil {
+				return err
+			}
+			return resp.Body.Close()
+		},
+		"stored request": func(t *testing.T, address string) error {
+			pool := upstream.New()
+			defer pool.Close()
+			return upstream.RoundTrip(t.Context(), pool, upstream.Peer{Address: address}, upstream.ReuseIfReliable,
+				upstream.RequestHeader{Method: http.MethodPost, Target: "/", Host: "fib"},
+				upstream.Body{Size: size, Bytes: make([]byte, size)}, func(*http.Response) {})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			received := make(chan int64, 1)
+			address := startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+				readHeaderLines(r)
+				_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+				body := &io.LimitedReader{R: r, N: size}
+				seconds := time.Tick(time.Second)
+				for range slowSeconds {
+					<-seconds
+					_, _ = io.CopyN(io.Discard, body, bytesPerSecond)
+				}
+				_, _ = io.Copy(io.Discard, body)
+				received <- size - body.N
+			})
+			if err := send(t, address); err != nil {
+				t.Fatalf("sending the request: %v", err)
+			}
+			if got := <-received; got != size {
+				t.Errorf("the function received %d bytes, want %d", got, size)
+			}
+		})
+	}
 }

@@ -143,9 +143,8 @@ type exchange struct {
 	bodyRateGuard      *minBodyRateGuard                 // nil without a streamed body
 	bodyReader         atomic.Pointer[requestBodyReader] // the body's current or last reader; nil: none yet
 	bodyTooSlow        atomic.Bool                       // the body was cut off by bodyRateGuard
-	// stopCancelingUpload keeps a caller's disconnect from closing the replica's connection. It is nil unless the
-	// response has yet to wait for the upload.
-	stopCancelingUpload func() bool
+	// acknowledgedUpload is zero unless the response has yet to wait for the upload.
+	acknowledgedUpload acknowledgedUpload
 	// bodyUnreadable is set if the request body was truncated or malformed.
 	bodyUnreadable atomic.Bool
 }

@@ -87,7 +87,7 @@ func (f *Forwarder) attemptRequest(
 	}
 	relayRequiredUpgrade(w, r, resp)
 	if upstream.UploadOutlivesResponse(r, resp) {
-		x.stopCancelingUpload = stopWatch
+		x.acknowledgedUpload = acknowledgedUpload{conn: conn, stopCanceling: stopWatch}
 	}
 	isIntact, err := f.relayAndTrack(w, x, resp, conn)
 	if err != nil {

@@ -394,6 +394,9 @@ func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 // NothingReceived implements upstream.Exchange.
 func (ca *call) NothingReceived() bool { return !ca.hasOutcome() || ca.response == nil }
 
+// UnackedBytes implements upstream.Exchange. It is unknown, because all calls share the worker's connection.
+func (ca *call) UnackedBytes() int { return 0 }
+
 // Buffered implements upstream.Exchange.
 func (ca *call) Buffered() int {
 	n, _ := ca.responseSpool.unreadBytes()

@@ -66,7 +66,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			return
 		}
 		if uploadDone != nil && upstream.UploadOutlivesResponse(r, resp) {
-			upstream.AwaitUpload(uploadDone, &ca.uploadedBytes)
+			upstream.AwaitUpload(uploadDone, ca, &ca.uploadedBytes)
 		}
 		ca.Release(resp)
 	})

@@ -4,11 +4,12 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
-// uploadStallTimeout is how long an upload may make no progress once the replica has acknowledged it. A write to a
-// full socket blocks until a third of its buffer, which can hold 4 MB, has been read, so even a steady reader causes
-// long pauses.
+// uploadStallTimeout is how long an upload may make no progress once the replica has acknowledged it. Its host
+// opens the receive window in steps, so even a steady reader causes pauses.
 const uploadStallTimeout = 15 * time.Second
 
 // challengeStallTimeout is the same limit after an authentication challenge, where no data can be lost.
@@ -22,28 +23,48 @@ func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
 	return r.ContentLength > 0 && isSuccess && !resp.Close
 }
 
-// AwaitUpload waits until done is closed, or progress has stopped growing.
-func AwaitUpload(done <-chan struct{}, progress *atomic.Int64) {
-	awaitProgress(done, progress, uploadStallTimeout, nil)
+// AwaitUpload waits until done is closed, or the replica has stopped reading. written counts the bytes of the body that
+// were passed to exchange.
+func AwaitUpload(done <-chan struct{}, exchange Exchange, written *atomic.Int64) {
+	awaitProgress(done, uploadProgress(exchange, written), uploadStallTimeout, nil)
 }
 
 // AwaitChallengedUpload is like AwaitUpload for a body that the caller will send again.
-func AwaitChallengedUpload(done <-chan struct{}, progress *atomic.Int64) {
-	awaitProgress(done, progress, challengeStallTimeout, nil)
+func AwaitChallengedUpload(done <-chan struct{}, written *atomic.Int64) {
+	awaitProgress(done, written.Load, challengeStallTimeout, nil)
 }
 
-// awaitProgress reports whether done was closed before progress had stood still for stallTimeout. isExcused may be nil.
-// While it returns true, no progress is expected.
-func awaitProgress(
-	done <-chan struct{}, progress *atomic.Int64, stallTimeout time.Duration, isExcused func() bool,
+// progress is the state of an upload. The writes alone would hide a slow reader, because a write to a full socket
+// blocks until a third of its buffer, which can hold 4 MB, has been read.
+type progress struct {
+	writtenBytes int64
+	unackedBytes int
+}
+
+func uploadProgress(exchange Exchange, written *atomic.Int64) func() progress {
+	return func() progress { return progress{writtenBytes: written.Load(), unackedBytes: exchange.UnackedBytes()} }
+}
+
+// UnackedBytes implements Exchange.
+func (c *Conn) UnackedBytes() (n int) {
+	if rawConn := c.idleChecker.rawConn; rawConn != nil {
+		_ = rawConn.Control(func(fd uintptr) { n = socket.UnackedBytes(fd) }) // fails only for a closed connection
+	}
+	return n
+}
+
+// awaitProgress reports whether done was closed before state had stayed the same for stallTimeout. isExcused may be
+// nil. While it returns true, no progress is expected.
+func awaitProgress[S comparable](
+	done <-chan struct{}, state func() S, stallTimeout time.Duration, isExcused func() bool,
 ) bool {
-	for last, progressAt := progress.Load(), time.Now(); time.Since(progressAt) < stallTimeout; {
+	for last, progressAt := state(), time.Now(); time.Since(progressAt) < stallTimeout; {
 		select {
 		case <-done:
 			return true
 		case <-time.After(challengeStallTimeout): // the shorter of the two limits
 		}
-		if current := progress.Load(); current != last || (isExcused != nil && isExcused()) {
+		if current := state(); current != last || (isExcused != nil && isExcused()) {
 			last, progressAt = current, time.Now()
 		}
 	}

@@ -141,6 +141,7 @@ func runExchange(
 // upload sends a body in the background, because a function may respond before it has read all of it. A nil
 // upload counts as complete.
 type upload struct {
+	exchange      Exchange
 	body          io.ReadCloser
 	done          chan struct{}
 	sentWholeBody bool  // valid once done is closed
@@ -151,7 +152,7 @@ type upload struct {
 }
 
 func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
-	u := &upload{done: make(chan struct{})}
+	u := &upload{exchange: exchange, done: make(chan struct{})}
 	if body.Open != nil {
 		u.body = body.Open(ctx)
 	} else {
@@ -195,7 +196,7 @@ func (u *upload) succeeded() bool {
 // wait waits for the upload to end, and returns an error if this side has cut it short. A function that closes the
 // connection, or stops reading, does not want the body.
 func (u *upload) wait(ctx context.Context) error {
-	if u == nil || !awaitProgress(u.done, &u.bytesRead, uploadStallTimeout, u.isReading.Load) {
+	if u == nil || !awaitProgress(u.done, uploadProgress(u.exchange, &u.bytesRead), uploadStallTimeout, u.isReading.Load) {
 		return nil
 	}
 	// The end of ctx closes the exchange, and interrupts the reading of the body.

@@ -85,6 +85,9 @@ type Exchange interface {
 	NothingReceived() bool
 	// Buffered returns the number of bytes received from the replica but not yet read.
 	Buffered() int
+	// UnackedBytes returns the number of bytes written that the replica's host has yet to acknowledge, or 0 if that is
+	// unknown. It may be called during SendBody.
+	UnackedBytes() int
 	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
 	// header. The response deadline no longer applies to it.
 	Detach() (raw net.Conn, buffered []byte)

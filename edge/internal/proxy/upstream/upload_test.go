@@ -20,7 +20,7 @@ func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 		go func() {
 			for time.Since(startedAt) < readingTime {
 				_, _ = io.CopyN(io.Discard, function, 256<<10)
-				time.Sleep(4200 * time.Millisecond) // as a full socket buffer makes a reader of 350 kB/s appear
+				time.Sleep(4200 * time.Millisecond) // the receive window opens in steps
 			}
 		}()
 		u := startUpload(t.Context(), &Conn{Conn: edge}, Body{Size: 8 << 20, Bytes: make([]byte, 8<<20)})
