@@ -55,6 +55,13 @@ func listenInOtherNamespace(t *testing.T, subnet int) net.Listener {
 	must(unix.Setns(int(home.Fd()), unix.CLONE_NEWNET))
 	runtime.UnlockOSThread()
 	must(runIP("address add "+prefix+".1/24 dev "+link, "link set "+link+" up"))
+	// The kernel activates a link in the background, and drops packets until then.
+	probe, err := net.DialTimeout("tcp", l.Addr().String(), testkit.Deadline)
+	must(err)
+	defer probe.Close()
+	accepted, err := l.Accept()
+	must(err)
+	must(accepted.Close())
 	return l
 }
 
