@@ -69,6 +69,7 @@ func TestHelmInProduction(t *testing.T) {
 	op.editValues("nodeSelector: {kubernetes.io/os: linux}")
 	op.upgradeRelease()
 	op.runDocBlock(maintenancePage, "rollout status deployment/slimfaas-scaler")
+	op.waitForQueue(3) // the last pod can be ready before it has caught up
 
 	const healthyContainerIDsCmd = kubectlSystem +
 		"get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
