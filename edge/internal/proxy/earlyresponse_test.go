@@ -91,10 +91,9 @@ func TestCallerIsAskedForAcknowledgedBody(t *testing.T) {
 	p.waitForIdle(t)
 }
 
-// The function reads too slowly to unblock a write within the stall timeout. That needs the kernel's socket buffers,
-// and so real time.
+// The function reads too slowly to unblock a write within the stall timeout.
 func TestSlowReaderGetsWholeAcknowledgedBody(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // the kernel's socket buffers need real time, and the test outlasts the stall timeout
 	t.Parallel()
 	const size, bytesPerSecond, slowSeconds = 16 << 20, 40_000, 18
 	for name, send := range map[string]func(t *testing.T, address string) error{
