@@ -26,6 +26,7 @@ func TestProjectDoesNotStartWhileADeclaredPortIsTaken(t *testing.T) {
 	first.start()
 	wantCLI(t, second.Up, "up -d", 1, "port "+port, "the function billing of "+first.dir, `SlimFaas/Listen: "${APP_PORT}"`)
 	wantCLI(t, second.Up, "up -d --isolated", 1, "the function billing of "+first.dir)
+	wantCLI(t, second.Up, "ls", 0, "billing") // the isolated stack is still stopping, and must not get the command
 	if second.read("api.url") != "" {
 		t.Error("the refused project has started a function")
 	}

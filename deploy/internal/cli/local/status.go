@@ -45,7 +45,7 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 	isChecked := map[string]bool{}
 	addRunning := func(stateDirs ...string) {
 		for _, stateDir := range stateDirs {
-			if isChecked[statedir.CanonicalPath(stateDir)] {
+			if stateDir == "" || isChecked[statedir.CanonicalPath(stateDir)] {
 				continue
 			}
 			isChecked[statedir.CanonicalPath(stateDir)] = true
@@ -54,17 +54,23 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 			}
 		}
 	}
-	sessions := slices.DeleteFunc(statedir.ReadSessions(stateRoot), func(s statedir.Session) bool {
-		return s.StateDir == "" || s.StateDir == sharedDir
-	})
+	sessions := statedir.ReadSessions(stateRoot)
 	for {
+		usedDirs := usedStateDirs(dir, sessions)
 		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is valid
 		for _, socket := range sockets {
 			addRunning(filepath.Dir(socket))
 		}
-		addRunning(statedir.DedicatedStackDir(stateRoot, dir))
+		dedicatedDir := statedir.DedicatedStackDir(stateRoot, dir)
+		addRunning(dedicatedDir)
+		stacks = slices.DeleteFunc(stacks, func(s Stack) bool {
+			return s.Dir == dedicatedDir && s.isAbandoned(usedDirs, sharedDir)
+		})
 		if len(stacks) == 0 {
-			addRunning(configuredStateDirs(dir, sessions, environ)...)
+			// state.directory may have put the stack anywhere. The sessions know where, even if the manifest has another
+			// name or needs variables, and the manifest knows it for `slimfaas local up`.
+			addRunning(slices.DeleteFunc(usedDirs, func(used string) bool { return used == sharedDir })...)
+			addRunning(declaredStateDir(dir, environ))
 		}
 		parent := filepath.Dir(dir)
 		if len(stacks) > 0 {
@@ -78,22 +84,34 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 	}
 }
 
-// configuredStateDirs returns where state.directory may have put the stack of the project in dir. The sessions know it
-// even if the manifest has another name or needs variables, and the manifest knows it for `slimfaas local up`.
-func configuredStateDirs(dir string, sessions []statedir.Session, environ []string) (stateDirs []string) {
+// usedStateDirs returns the state directory of each session of the project in dir. It is "" for a session of a release
+// that does not record it.
+func usedStateDirs(dir string, sessions []statedir.Session) (stateDirs []string) {
 	for _, session := range sessions {
 		if session.ProjectDir == statedir.CanonicalPath(dir) {
 			stateDirs = append(stateDirs, session.StateDir)
 		}
 	}
-	path := filepath.Join(dir, DefaultFile)
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // reading a pipe could block
-		text, _ := os.ReadFile(path) // an unreadable file names no directory
-		if stateDir := manifest.DeclaredStateDir(path, text, manifest.NewVariables(environ)); stateDir != "" {
-			stateDirs = append(stateDirs, stateDir)
-		}
-	}
 	return stateDirs
+}
+
+// isAbandoned reports whether a project has left its dedicated stack. After a refused or killed `slimfaas up`, the
+// supervisor still responds while it stops the edge and the scaler. usedDirs are the project's usedStateDirs.
+func (s Stack) isAbandoned(usedDirs []string, sharedDir string) bool {
+	if len(usedDirs) == 0 {
+		return len(s.Status.Workloads) == 0
+	}
+	return !slices.ContainsFunc(usedDirs, func(used string) bool { return used != sharedDir })
+}
+
+// declaredStateDir returns the state.directory of the manifest in dir, or "".
+func declaredStateDir(dir string, environ []string) string {
+	path := filepath.Join(dir, DefaultFile)
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // reading a pipe could block
+		return ""
+	}
+	text, _ := os.ReadFile(path) // an unreadable file names no directory
+	return manifest.DeclaredStateDir(path, text, manifest.NewVariables(environ))
 }
 
 // OpenStack returns this user's running stack with the given state directory.

@@ -36,3 +36,25 @@ func TestStatusPutsIPv6AddressesInBrackets(t *testing.T) {
 		}
 	}
 }
+
+func TestDedicatedStackIsAbandonedOnlyAfterItsProjectHasLeft(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		usedDirs      []string
+		functionCount int
+		want          bool
+	}{
+		"the project is starting":             {usedDirs: []string{"/own"}},
+		"the project is running":              {usedDirs: []string{"/own"}, functionCount: 1},
+		"an earlier release runs the project": {usedDirs: []string{""}},
+		"the project runs in both stacks":     {usedDirs: []string{"/shared", "/own"}, functionCount: 1},
+		"the functions outlive their session": {functionCount: 1},
+		"the project was refused":             {want: true},
+		"the project has changed stacks":      {usedDirs: []string{"/shared"}, functionCount: 1, want: true},
+	} {
+		stack := Stack{Dir: "/own", Status: wire.LocalStatus{Workloads: make([]wire.LocalWorkload, c.functionCount)}}
+		if got := stack.isAbandoned(c.usedDirs, "/shared"); got != c.want {
+			t.Errorf("%s: isAbandoned() = %t, want %t", name, got, c.want)
+		}
+	}
+}
