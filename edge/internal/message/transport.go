@@ -196,10 +196,13 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	var dnsErr *net.DNSError
 	var opErr *net.OpError
 	switch {
-	// Checked first, because it also matches DeadlineExceeded.
+	// The first two cases also match DeadlineExceeded.
 	case errors.As(err, &opErr) && opErr.Op == "dial" && opErr.Timeout():
 		return "the replica was ready but did not accept the connection in time: it gets more concurrent calls than it can " +
 			"handle (lower SlimFaas/NumberParallelRequestPerPod)"
+	case errors.Is(err, upstream.ErrUploadTimeout):
+		return fmt.Sprintf("the function responded, but did not read the whole request body within %s "+
+			"(%s.HttpTimeout of SlimFaas/Configuration)", typed.FormatDuration(timeout), configSection)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)",
 			typed.FormatDuration(timeout), configSection)

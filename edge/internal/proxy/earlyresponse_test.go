@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -11,7 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -135,5 +138,32 @@ func TestSlowReaderGetsWholeAcknowledgedBody(t *testing.T) {
 				t.Errorf("the function received %d bytes, want %d", got, size)
 			}
 		})
+	}
+}
+
+func TestStoredRequestFailsIfItsTimeoutCutsAcknowledgedBody(t *testing.T) {
+	testkit.SkipIfShort(t) // the kernel's socket buffers need real time
+	t.Parallel()
+	const size, timeout = 64 << 20, 8 * time.Second
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	address := startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
+		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+		for notify.Sleep(t.Context(), 100*time.Millisecond) {
+			_, _ = io.CopyN(io.Discard, r, 32<<10)
+		}
+	})
+	pool := upstream.New()
+	defer pool.Close()
+	err := upstream.RoundTrip(ctx, pool, upstream.Peer{Address: address}, upstream.ReuseIfReliable,
+		upstream.RequestHeader{Method: http.MethodPost, Target: "/", Host: "fib"},
+		upstream.Body{Size: size, Bytes: make([]byte, size)}, func(*http.Response) {})
+	if err == nil {
+		t.Fatal("the request succeeded, want an error")
+	}
+	const want = "did not read the whole request body within 8s (DefaultAsync.HttpTimeout"
+	if got := message.DescribeError(err, timeout, "DefaultAsync"); !strings.Contains(got, want) {
+		t.Errorf("reason = %q, want it to contain %q", got, want)
 	}
 }

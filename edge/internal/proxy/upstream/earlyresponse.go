@@ -1,6 +1,8 @@
 package upstream
 
 import (
+	"context"
+	"fmt"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -14,6 +16,9 @@ const uploadStallTimeout = 15 * time.Second
 
 // challengeStallTimeout is the same limit after an authentication challenge, where no data can be lost.
 const challengeStallTimeout = time.Second
+
+// ErrUploadTimeout means that the deadline has cut a body which the replica had acknowledged and was reading.
+var ErrUploadTimeout = fmt.Errorf("sending the rest of the request body: %w", context.DeadlineExceeded)
 
 // UploadOutlivesResponse reports whether the rest of a request body must still be sent after the end of resp. A handler
 // may acknowledge a request first, and read it afterwards. A body of unknown length is excluded, because it may go on
@@ -43,6 +48,22 @@ type progress struct {
 
 func uploadProgress(exchange Exchange, written *atomic.Int64) func() progress {
 	return func() progress { return progress{writtenBytes: written.Load(), unackedBytes: exchange.UnackedBytes()} }
+}
+
+// readDetector tells a replica that reads an acknowledged body from one that ignores it. The socket buffers fill in
+// both cases, so only progress after a blocked write counts.
+type readDetector struct {
+	last       *progress // nil before the first check, at which the buffers may still be filling
+	wasBlocked bool
+	hasRead    bool
+}
+
+func (d *readDetector) observe(current progress, isWriting bool) {
+	if d.wasBlocked && current != *d.last {
+		d.hasRead = true
+	}
+	d.wasBlocked = isWriting && d.last != nil
+	d.last = &current
 }
 
 // UnackedBytes implements Exchange.

@@ -64,8 +64,8 @@ func RoundTrip(
 		}
 		anyBytesSent, err := runExchange(ctx, exchange, h, body, handleResponse)
 		switch {
-		case err == nil:
-			return nil
+		case err == nil || errors.Is(err, ErrUploadTimeout):
+			return err
 		case ctx.Err() != nil:
 			return fmt.Errorf("calling the replica: %w", ctx.Err()) // not the resulting connection error
 		case anyBytesSent && reuse == ReuseAny && ClosedBeforeResponse(exchange, err):
@@ -196,12 +196,26 @@ func (u *upload) succeeded() bool {
 // wait waits for the upload to end, and returns an error if this side has cut it short. A function that closes the
 // connection, or stops reading, does not want the body.
 func (u *upload) wait(ctx context.Context) error {
-	if u == nil || !awaitProgress(u.done, uploadProgress(u.exchange, &u.bytesRead), uploadStallTimeout, u.isReading.Load) {
+	if u == nil {
 		return nil
 	}
-	// The end of ctx closes the exchange, and interrupts the reading of the body.
-	if !u.sentWholeBody && errors.Is(ctx.Err(), context.Canceled) {
+	var reads readDetector
+	currentProgress := uploadProgress(u.exchange, &u.bytesRead)
+	observeProgress := func() progress {
+		p := currentProgress()
+		if ctx.Err() == nil { // the end of ctx closes the exchange, which empties its buffer
+			reads.observe(p, !u.isReading.Load())
+		}
+		return p
+	}
+	hasEnded := awaitProgress(u.done, observeProgress, uploadStallTimeout, u.isReading.Load)
+	switch {
+	case !hasEnded || u.sentWholeBody:
+		return nil
+	case errors.Is(ctx.Err(), context.Canceled):
 		return ctx.Err()
+	case ctx.Err() != nil && reads.hasRead:
+		return ErrUploadTimeout
 	}
 	return u.readErr
 }

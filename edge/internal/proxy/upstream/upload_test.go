@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -9,6 +10,8 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
@@ -33,6 +36,44 @@ func TestAcknowledgedUploadIsAwaitedOnlyWhileFunctionReads(t *testing.T) {
 			t.Errorf("wait took %v, want %v", got, want)
 		}
 	})
+}
+
+func TestDeadlineFailsAcknowledgedUploadOnlyIfFunctionReads(t *testing.T) {
+	const size, bufferBytes = 8 << 20, 1 << 20
+	for name, c := range map[string]struct {
+		sourceDelay    time.Duration
+		bytesPerSecond int64
+		want           error
+	}{
+		"ignores the body":                {},
+		"ignores a body that starts late": {sourceDelay: 3500 * time.Millisecond},
+		"reads in time":                   {bytesPerSecond: 2 << 20},
+		"reads too slowly":                {bytesPerSecond: 256 << 10, want: ErrUploadTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			edge, function := net.Pipe()
+			context.AfterFunc(ctx, func() { _ = edge.Close() })
+			go func() {
+				_, _ = io.CopyN(io.Discard, function, bufferBytes)
+				for notify.Sleep(ctx, time.Second) {
+					_, _ = io.CopyN(io.Discard, function, c.bytesPerSecond)
+				}
+			}()
+			source, queue := io.Pipe()
+			time.AfterFunc(c.sourceDelay, func() {
+				_, _ = queue.Write(make([]byte, size))
+				_ = queue.Close()
+			})
+			u := startUpload(ctx, &Conn{Conn: edge}, Body{Size: size, Open: func(context.Context) io.ReadCloser {
+				return source
+			}})
+			if err := u.wait(ctx); !errors.Is(err, c.want) {
+				t.Errorf("wait for a function that %s = %v, want %v", name, err, c.want)
+			}
+		})
+	}
 }
 
 // unwritableConn fails each write with err.
