@@ -178,6 +178,12 @@ function start() {
 start()
 `
 
+// detachedStore controls a Redis that is not its child, as a script with pg_ctl does for PostgreSQL.
+const detachedStore = `trap 'redis-cli -p $1 shutdown nosave; exit' TERM
+redis-server --bind 127.0.0.1 --port $1 --daemonize yes --pidfile redis.pid
+while :; do sleep 0.1; done
+`
+
 func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "redis-server", "node")
@@ -194,7 +200,8 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 			strings.Replace(server, "%[2]d", "store.sock", 1) + "}}",
 			`store: {command: "redis-server --port 0 --unixsocket store.sock --dbfilename %[2]d.rdb"}`,
 		},
-		"the server is a process": {redisWithTCPPort, `server: {command: "node server.js %[1]d %[2]d"}`},
+		"process whose store is detached": {server + "}}", `store: {command: [sh, detached.sh, "%[2]d"]}`},
+		"the server is a process":         {redisWithTCPPort, `server: {command: "node server.js %[1]d %[2]d"}`},
 	} {
 		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 			t.Run(name+", "+projects, func(t *testing.T) {
@@ -205,6 +212,7 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 				manifest := "functions: {" + c.functions + "}\nprocesses: {" + c.processes + "}"
 				up := m.Up(t, writeApp(t, "shop", map[string]string{
 					"server.js":           storeClient,
+					"detached.sh":         detachedStore,
 					"slimfaas.local.yaml": fmt.Sprintf(manifest, unusedPort(t), unusedPort(t)),
 				}))
 				firstFunction, _, _ := strings.Cut(c.functions, ":")
@@ -216,6 +224,34 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The server's connection through the edge must not look like one to a detached backend.
+func TestProcessSavesWhileOneTCPServerUsesAnother(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "redis-cli", "node", "curl")
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"client.sh": savingClient,
+		"server.js": storeClient,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  server:
+    command: node server.js {port} %[2]d
+    annotations: {SlimFaas/Listen: %[1]d/tcp, SlimFaas/DependsOn: store}
+  store:
+    command: redis-server --bind 127.0.0.1 --port {port}
+    annotations: {SlimFaas/Listen: %[2]d/tcp}
+processes:
+  consumer: {command: [sh, client.sh, process, "%[2]d"]}
+`, unusedPort(t), unusedPort(t)),
+	}))
+	up.runCLI("wake", "server", "--wait", waitTimeout.String())
+	up.awaitEvent("server connected", 1)
+	up.awaitEvent("process started", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "process got OK"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }
 

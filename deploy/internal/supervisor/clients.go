@@ -353,7 +353,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 		clients := possibleTCPClients(projectParts.Functions)
 		s.fleet.Halt(clients)
 		s.fleet.RefuseCalls(clients) // not earlier, because their last requests may queue async calls
-		remainingProcesses = stopClientProcesses(processes, projectParts.Functions)
+		remainingProcesses = s.stopClientProcesses(processes, projectParts.Functions)
 	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)

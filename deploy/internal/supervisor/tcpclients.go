@@ -1,14 +1,12 @@
 package supervisor
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -29,7 +27,7 @@ func (s *stack) stopBehindOpenTCPPorts() {
 	clients := possibleTCPClients(functions)
 	s.fleet.RefuseCalls(clients)
 	s.fleet.Halt(clients)
-	backends := stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
+	backends := s.stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
 	s.fleet.RefuseCalls(functionNames(functions))
 	s.fleet.Halt(functionNames(functions)) // unlike Stop, it disconnects a server's clients before its stop signal
 	shutdownAll(backends)
@@ -56,44 +54,6 @@ func possibleTCPClients(functions []manifest.Function) []string {
 		}
 	}
 	return slices.DeleteFunc(functionNames(functions), func(name string) bool { return isServer[name] })
-}
-
-// stopClientProcesses stops the processes that are connected to a TCP server among the functions, or listen on nothing.
-// It returns the others. One of those, such as a tunnel or a database, may be that server's backend.
-func stopClientProcesses(processes []*restarter, functions []manifest.Function) (servers []*restarter) {
-	var serverPorts []int
-	for _, f := range functions {
-		for _, listen := range f.Spec.Listen {
-			if listen.TCP {
-				serverPorts = append(serverPorts, listen.Port, cmp.Or(listen.ReplicaPort, f.Spec.Port))
-			}
-		}
-	}
-	var clients []*restarter
-	for _, r := range processes {
-		if r.mayBeBackend(serverPorts) {
-			servers = append(servers, r)
-		} else {
-			clients = append(clients, r)
-		}
-	}
-	shutdownAll(clients)
-	return servers
-}
-
-// mayBeBackend reports whether the process listens, and has no connection to any of serverPorts.
-func (r *restarter) mayBeBackend(serverPorts []int) bool {
-	p := r.running.Load()
-	if p == nil {
-		return false
-	}
-	pids := p.TreePIDs(false)
-	if slices.ContainsFunc(serverPorts, func(port int) bool { return port != 0 && ports.IsConnectedTo(pids, port) }) {
-		return false
-	}
-	listeners, _ := ports.ListListeners() // after an error, only a declared port counts
-	// A container engine may listen on the declared port for it.
-	return r.port != 0 || len(ports.SocketsHeldBy(pids, listeners)) > 0 || ports.ListensOnUnixSocket(pids)
 }
 
 // drainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.

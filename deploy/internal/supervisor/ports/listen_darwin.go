@@ -103,11 +103,10 @@ func FindOwner(socket Socket) (pid int, name string) {
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
-// IsConnectedTo reports whether any of the processes has an end of an established connection to a TCP port.
-func IsConnectedTo(pids []int, port int) bool {
-	out, _ := lsof.run("-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp") // after an error, none is known
-	fields := strings.Fields(string(out))
-	return slices.ContainsFunc(pids, func(pid int) bool { return slices.Contains(fields, "p"+strconv.Itoa(pid)) })
+// PeerPorts returns the port at the other end of each TCP connection that the processes have over loopback.
+func PeerPorts(pids []int) []int {
+	out, _ := lsof.run("-iTCP", "-sTCP:ESTABLISHED", "-Fpn") // after an error, none is known
+	return parsePeerPorts(out, pids)
 }
 
 // ListensOnUnixSocket always returns false, because only Linux is asked for the state of Unix sockets.

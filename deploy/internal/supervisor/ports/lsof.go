@@ -3,7 +3,11 @@ package ports
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -80,4 +84,21 @@ func (r *lsofRunner) isSuspended(now time.Time) bool {
 	default:
 		return true
 	}
+}
+
+// parsePeerPorts returns the ports of the processes' peers on loopback. In the output of lsof -Fpn, a line that begins
+// with 'p' starts a process, and one that begins with 'n' is a connection, written as local->peer.
+func parsePeerPorts(out []byte, pids []int) (peerPorts []int) {
+	pid := 0
+	for field := range strings.FieldsSeq(string(out)) {
+		if number, isProcess := strings.CutPrefix(field, "p"); isProcess {
+			pid, _ = strconv.Atoi(number) // 0 matches no process
+		}
+		_, address, _ := strings.Cut(field, "->")
+		peer, err := netip.ParseAddrPort(address)
+		if err == nil && peer.Addr().IsLoopback() && slices.Contains(pids, pid) {
+			peerPorts = append(peerPorts, int(peer.Port()))
+		}
+	}
+	return peerPorts
 }

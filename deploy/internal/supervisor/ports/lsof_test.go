@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 )
@@ -59,5 +60,13 @@ func TestLsofStaysSuspendedUntilStalledProcessExits(t *testing.T) {
 	close(exited)
 	if runner.isSuspended(time.Now()) {
 		t.Error("still suspended after the process has exited")
+	}
+}
+
+func TestParsePeerPortsKeepsLoopbackPeersOfTheGivenProcesses(t *testing.T) {
+	const out = "p10\nf3\nn127.0.0.1:50000->127.0.0.1:6379\nf4\nn192.0.2.1:50001->192.0.2.2:443\n" +
+		"p11\nf3\nn127.0.0.1:6379->127.0.0.1:50000\np12\nf5\nn[::1]:50002->[::1]:5432\n"
+	if got, want := parsePeerPorts([]byte(out), []int{10, 12}), []int{6379, 5432}; !slices.Equal(got, want) {
+		t.Errorf("parsePeerPorts() = %v, want %v", got, want)
 	}
 }

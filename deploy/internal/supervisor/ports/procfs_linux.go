@@ -54,16 +54,19 @@ func HasConnections(port int) bool {
 	return false
 }
 
-// IsConnectedTo reports whether any of the processes has an established connection to a TCP port on this machine.
-func IsConnectedTo(pids []int, port int) bool {
+// PeerPorts returns the port at the other end of each TCP connection that the processes have over loopback.
+func PeerPorts(pids []int) (peerPorts []int) {
 	table, _ := readTCPTables() // a missing table has no connections
 	var connections []Socket
 	for _, row := range table {
-		if row.St == stateEstablished && int(row.RemPort) == port && row.RemAddr.IsLoopback() {
-			connections = append(connections, Socket{ID: row.Inode})
+		if row.St == stateEstablished && row.RemAddr.IsLoopback() {
+			connections = append(connections, Socket{ID: row.Inode, Port: int(row.RemPort)})
 		}
 	}
-	return len(SocketsHeldBy(pids, connections)) > 0
+	for _, connection := range SocketsHeldBy(pids, connections) {
+		peerPorts = append(peerPorts, connection.Port)
+	}
+	return peerPorts
 }
 
 // ListensOnUnixSocket reports whether any of the processes listens on a Unix socket.

@@ -16,6 +16,9 @@ var wrapperNames = []string{
 	"uv", "uvx", "poetry", "pipenv", "pdm", "hatch", "conda", "mamba", "micromamba", "pixi", "composer",
 }
 
+// containerClientNames are programs that run a container in an engine.
+var containerClientNames = []string{"docker", "docker-compose", "nerdctl", "podman", "podman-compose"}
+
 var (
 	// programSuffixPattern matches the version and extension in names such as python3.12 and yarn-4.5.0.cjs.
 	programSuffixPattern = regexp.MustCompile(`(?:-?\d[\d.]*)?(?:\.[cm]?js|\.phar)?$`)
@@ -48,6 +51,18 @@ func isWrapper(argv []string) bool {
 	default:
 		return slices.Contains(wrapperNames, name)
 	}
+}
+
+// RunsContainer reports whether p or a descendant is the client of a container engine, such as `docker run`.
+func (p *Process) RunsContainer() bool {
+	return slices.ContainsFunc(p.TreePIDs(false), func(pid int) bool { return isContainerClient(readArgv(pid)) })
+}
+
+func isContainerClient(argv []string) bool {
+	if len(argv) > 1 && programName(argv[0]) == "python" { // Compose 1 and podman-compose are scripts
+		argv = argv[1:]
+	}
+	return len(argv) > 0 && slices.Contains(containerClientNames, programName(argv[0]))
 }
 
 func programName(path string) string {

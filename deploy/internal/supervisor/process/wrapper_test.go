@@ -36,6 +36,22 @@ func TestIsWrapper(t *testing.T) {
 	}
 }
 
+func TestIsContainerClient(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]bool{
+		"docker run -p 5432:5432 postgres":            true,
+		"/usr/bin/podman run redis":                   true,
+		"/usr/bin/python3 /usr/bin/docker-compose up": true,
+		"python3 worker.py":                           false,
+		"grep docker":                                 false,
+		"":                                            false,
+	} {
+		if got := isContainerClient(strings.Fields(command)); got != want {
+			t.Errorf("isContainerClient(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
+
 // poolFiles are a worker with a pool process, and ways to launch it. The worker's argument says what it does on a
 // signal: "drain" lets the pool process finish its task, "exit" abandons it, and "ignore" only waits for it.
 var poolFiles = map[string]string{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
@@ -37,6 +38,26 @@ func (f *Fleet) Functions() (functions []manifest.Function) {
 		functions = append(functions, w.fn)
 	}
 	return functions
+}
+
+// PIDs returns the pids of the functions' replicas and of their descendants.
+func (f *Fleet) PIDs(names []string) (pids []int) {
+	var processes []*process.Process
+	f.mu.Lock()
+	for _, name := range names {
+		if w := f.workloads[name]; w != nil {
+			for _, r := range w.replicas {
+				if r.process != nil && r.status.PID != 0 {
+					processes = append(processes, r.process)
+				}
+			}
+		}
+	}
+	f.mu.Unlock()
+	for _, p := range processes {
+		pids = append(pids, p.TreePIDs(false)...)
+	}
+	return pids
 }
 
 // Remove drains and stops functions, each before those that it depends on. They stay published meanwhile, so that the

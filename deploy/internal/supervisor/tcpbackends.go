@@ -1,0 +1,106 @@
+package supervisor
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+)
+
+// stopClientProcesses stops the processes that may need a TCP server among the functions to save their state. It
+// returns the others, such as a tunnel or a database, which that server may need to save its own.
+func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (backends []*restarter) {
+	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
+	var observed []processSockets
+	for _, r := range processes {
+		observed = append(observed, r.readSockets(listeners))
+	}
+	var clients []*restarter
+	for i, isBackend := range findBackends(observed, tcpServerPorts(functions), s.backendPorts(functions, listeners)) {
+		if isBackend {
+			backends = append(backends, processes[i])
+		} else {
+			clients = append(clients, processes[i])
+		}
+	}
+	shutdownAll(clients)
+	return backends
+}
+
+// processSockets describes how one of the user's processes uses the network.
+type processSockets struct {
+	listenPorts, peerPorts []int
+	// mayListenElsewhere is set for a declared port, a Unix socket, or a container, whose sockets are not the process's.
+	mayListenElsewhere bool
+}
+
+// findBackends reports for each process whether it must outlast the TCP servers, which listen on serverPorts and are
+// connected to backendPorts.
+func findBackends(processes []processSockets, serverPorts, backendPorts []int) (isBackend []bool) {
+	// A backend that is in no process's tree has detached itself, so any of them may be the script that stops it.
+	hasDetachedBackend := slices.ContainsFunc(backendPorts, func(port int) bool {
+		return !slices.ContainsFunc(processes, func(p processSockets) bool { return slices.Contains(p.listenPorts, port) })
+	})
+	for _, p := range processes {
+		switch {
+		case containsAnyPort(p.listenPorts, backendPorts):
+			isBackend = append(isBackend, true)
+		case containsAnyPort(p.peerPorts, serverPorts):
+			isBackend = append(isBackend, false)
+		default:
+			isBackend = append(isBackend, len(p.listenPorts) > 0 || p.mayListenElsewhere || hasDetachedBackend)
+		}
+	}
+	return isBackend
+}
+
+func containsAnyPort(all, wanted []int) bool {
+	return slices.ContainsFunc(wanted, func(port int) bool { return slices.Contains(all, port) })
+}
+
+// tcpServerPorts returns the ports on which clients reach the functions' TCP servers, through an edge or directly.
+func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
+	for _, f := range functions {
+		for _, listen := range f.Spec.Listen {
+			if listen.TCP {
+				serverPorts = append(serverPorts, listen.Port, cmp.Or(listen.ReplicaPort, f.Spec.Port))
+			}
+		}
+	}
+	return serverPorts
+}
+
+// backendPorts returns the ports of the listeners to which the functions are connected, except their own and the edges'.
+func (s *stack) backendPorts(functions []manifest.Function, listeners []ports.Socket) (backendPorts []int) {
+	pids := s.fleet.PIDs(functionNames(functions))
+	peerPorts := ports.PeerPorts(pids)
+	for _, edge := range s.edges {
+		if p := edge.running.Load(); p != nil {
+			pids = append(pids, p.PID)
+		}
+	}
+	ownListeners := ports.SocketsHeldBy(pids, listeners)
+	for _, listener := range listeners {
+		if slices.Contains(peerPorts, listener.Port) && !slices.Contains(ownListeners, listener) {
+			backendPorts = append(backendPorts, listener.Port)
+		}
+	}
+	return backendPorts
+}
+
+func (r *restarter) readSockets(listeners []ports.Socket) processSockets {
+	p := r.running.Load()
+	if p == nil {
+		return processSockets{}
+	}
+	pids := p.TreePIDs(false)
+	sockets := processSockets{
+		peerPorts:          ports.PeerPorts(pids),
+		mayListenElsewhere: r.port != 0 || ports.ListensOnUnixSocket(pids) || p.RunsContainer(),
+	}
+	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
+		sockets.listenPorts = append(sockets.listenPorts, listener.Port)
+	}
+	return sockets
+}
