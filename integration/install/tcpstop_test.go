@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -227,31 +228,44 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 	}
 }
 
-// The server's connection through the edge must not look like one to a detached backend.
-func TestProcessSavesWhileOneTCPServerUsesAnother(t *testing.T) {
+// None of the server's connections may make the consumer look like the script of a detached backend.
+func TestProcessSavesWhileTCPServerUsesKnownBackend(t *testing.T) {
 	harness.LimitedParallel(t)
-	requirePrograms(t, "redis-server", "redis-cli", "node", "curl")
-	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
-		"client.sh": savingClient,
-		"server.js": storeClient,
-		"slimfaas.local.yaml": fmt.Sprintf(`
+	requirePrograms(t, "redis-server", "redis-cli", "node")
+	m := Machine{Command: localCommands(t)}
+	blogURL, err := url.Parse(m.Up(t, writeApp(t, "blog", map[string]string{"index.html": "ok"})).URL)
+	harness.Must(t, err)
+	// The first port is the server's, the second the store's, and the third is free.
+	for name, c := range map[string]struct{ backendPort, process string }{
+		"another TCP port": {"%[2]d", ""},
+		"the HTTP port":    {blogURL.Port(), ""},
+		"a declared port":  {"%[3]d", `cache: {command: [sh, detached.sh, "{port}"], port: %[3]d}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			up := m.Up(t, writeApp(t, "shop", map[string]string{
+				"client.sh":   savingClient,
+				"server.js":   storeClient,
+				"detached.sh": detachedStore,
+				"slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   server:
-    command: node server.js {port} %[2]d
+    command: node server.js {port} `+c.backendPort+`
     annotations: {SlimFaas/Listen: %[1]d/tcp, SlimFaas/DependsOn: store}
   store:
     command: redis-server --bind 127.0.0.1 --port {port}
     annotations: {SlimFaas/Listen: %[2]d/tcp}
 processes:
-  consumer: {command: [sh, client.sh, process, "%[2]d"]}
-`, unusedPort(t), unusedPort(t)),
-	}))
-	up.runCLI("wake", "server", "--wait", waitTimeout.String())
-	up.awaitEvent("server connected", 1)
-	up.awaitEvent("process started", 1)
-	up.runCLI("down")
-	if got, want := readEventLog(up.dir), "process got OK"; !strings.Contains(got, want) {
-		t.Errorf("events = %q, want them to contain %q", got, want)
+  consumer: {command: [sh, client.sh, consumer, "%[2]d"]}
+  `+c.process, unusedPort(t), unusedPort(t), unusedPort(t)),
+			}))
+			up.runCLI("wake", "server", "--wait", waitTimeout.String())
+			up.awaitEvent("server connected", 1)
+			up.awaitEvent("consumer started", 1)
+			up.runCLI("down")
+			if got, want := readEventLog(up.dir), "consumer got OK"; !strings.Contains(got, want) {
+				t.Errorf("events = %q, want them to contain %q", got, want)
+			}
+		})
 	}
 }
 

@@ -31,14 +31,14 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 // processSockets describes how one of the user's processes uses the network.
 type processSockets struct {
 	listenPorts, peerPorts []int
-	// mayListenElsewhere is set for a declared port, a Unix socket, or a container, whose sockets are not the process's.
+	// mayListenElsewhere is set for a Unix socket, and for a container, whose sockets are not the process's.
 	mayListenElsewhere bool
 }
 
 // findBackends reports for each process whether it must outlast the TCP servers, which listen on serverPorts and are
 // connected to backendPorts.
 func findBackends(processes []processSockets, serverPorts, backendPorts []int) (isBackend []bool) {
-	// A backend that is in no process's tree has detached itself, so any of them may be the script that stops it.
+	// If no process owns a backend's port, any of them may be the script that stops that backend.
 	hasDetachedBackend := slices.ContainsFunc(backendPorts, func(port int) bool {
 		return !slices.ContainsFunc(processes, func(p processSockets) bool { return slices.Contains(p.listenPorts, port) })
 	})
@@ -71,16 +71,11 @@ func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
 	return serverPorts
 }
 
-// backendPorts returns the ports of the listeners to which the functions are connected, except their own and the edges'.
+// backendPorts returns the ports of the listeners to which the functions are connected, except their own and SlimFaas'.
 func (s *stack) backendPorts(functions []manifest.Function, listeners []ports.Socket) (backendPorts []int) {
 	pids := s.fleet.PIDs(functionNames(functions))
 	peerPorts := ports.PeerPorts(pids)
-	for _, edge := range s.edges {
-		if p := edge.running.Load(); p != nil {
-			pids = append(pids, p.PID)
-		}
-	}
-	ownListeners := ports.SocketsHeldBy(pids, listeners)
+	ownListeners := ports.SocketsHeldBy(append(pids, s.fleet.ComponentPIDs()...), listeners)
 	for _, listener := range listeners {
 		if slices.Contains(peerPorts, listener.Port) && !slices.Contains(ownListeners, listener) {
 			backendPorts = append(backendPorts, listener.Port)
@@ -97,7 +92,10 @@ func (r *restarter) readSockets(listeners []ports.Socket) processSockets {
 	pids := p.TreePIDs(false)
 	sockets := processSockets{
 		peerPorts:          ports.PeerPorts(pids),
-		mayListenElsewhere: r.port != 0 || ports.ListensOnUnixSocket(pids) || p.RunsContainer(),
+		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer(),
+	}
+	if r.port != 0 { // another program may listen on it for the process
+		sockets.listenPorts = append(sockets.listenPorts, r.port)
 	}
 	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
 		sockets.listenPorts = append(sockets.listenPorts, listener.Port)

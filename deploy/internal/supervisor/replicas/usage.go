@@ -17,16 +17,12 @@ import (
 // supervisor, the components (edge, queue and scaler processes), and the replicas that have started. One that
 // has become unready counts too, because it may be too busy for its health check.
 func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
+	var sources []localapi.Consumer
+	for _, pid := range f.ComponentPIDs() {
+		sources = append(sources, componentUsageSource(pid))
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	sources := []localapi.Consumer{componentUsageSource(os.Getpid())}
-	for _, c := range f.publisher.Components() {
-		// The prefix "process-" marks the user's own entries under "processes" in the manifest, which are
-		// skipped.
-		if c.Alive && !strings.HasPrefix(c.Name, "process-") {
-			sources = append(sources, componentUsageSource(c.PID))
-		}
-	}
 	for name, w := range f.workloads {
 		for _, r := range w.replicas {
 			if r.process != nil && (r.status.State == wire.LocalReady || r.status.State == wire.LocalNotReady) {
@@ -39,6 +35,20 @@ func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 		}
 	}
 	return sources
+}
+
+// ComponentPIDs returns the pids of SlimFaas' own processes: the supervisor, the edges, the queue nodes and the scalers.
+func (f *Fleet) ComponentPIDs() []int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	pids := []int{os.Getpid()}
+	for _, c := range f.publisher.Components() {
+		// The prefix "process-" marks the user's own entries under "processes" in the manifest.
+		if c.Alive && !strings.HasPrefix(c.Name, "process-") {
+			pids = append(pids, c.PID)
+		}
+	}
+	return pids
 }
 
 func componentUsageSource(pid int) localapi.Consumer {
