@@ -37,7 +37,7 @@ func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	return sources
 }
 
-// ComponentPIDs returns the pids of SlimFaas' own processes: the supervisor, the edges, the queue nodes and the scalers.
+// ComponentPIDs returns the pids of the supervisor, the edges, the queue nodes and the scalers.
 func (f *Fleet) ComponentPIDs() []int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
