@@ -68,6 +68,27 @@ func TestApplicationKeepsItsPortAndItsRules(t *testing.T) {
 	up.Get("/", "at the root")
 }
 
+func TestReloadKeepsASubstitutePort(t *testing.T) {
+	harness.LimitedParallel(t)
+	const manifest = "functions: {displaced: {command: [slimfaas, files, .]}}"
+	start := func(machine Machine) *Up {
+		return machine.Up(t, writeApp(t, "app", map[string]string{"index.html": "x", "slimfaas.local.yaml": manifest}))
+	}
+	machine := Machine{Command: localCommands(t)}
+	up := start(machine)
+	up.portURL() // now its usual one
+	up.CtrlC()
+	rival := start(Machine{Command: localCommands(t)}) // the same name wants the same port
+	rival.portURL()
+
+	up = machine.Up(t, up.dir)
+	defer requireAvailable(t, up.portURL())()
+	rival.CtrlC()
+	wantCLI(t, up, "up --reload", 0, "no function has changed")
+	writeFile(t, up.dir, "slimfaas.local.yaml", strings.Replace(manifest, "command:", "environment: {A: b}, command:", 1))
+	wantCLI(t, up, "up --reload", 0, "restarted displaced", "also at "+up.portURL())
+}
+
 func TestPortFlag(t *testing.T) {
 	requirePrograms(t, "node")
 	port := unusedPort(t)

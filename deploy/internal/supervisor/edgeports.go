@@ -32,9 +32,10 @@ const (
 
 // edgePorts are the ports on which the edge listens for the functions of one project.
 type edgePorts struct {
-	reserved    []int        // to be returned to the stack's allocator
-	unavailable map[int]bool // declared ports that the edge cannot open
-	notes       []string     // for the user
+	reserved    []int          // to be returned to the stack's allocator
+	automatic   map[string]int // the automatic ones among them, by function name
+	unavailable map[int]bool   // declared ports that the edge cannot open
+	notes       []string       // for the user
 }
 
 // reserveEdgePorts replaces the ports of p with those in the functions' SlimFaas/Listen, and adds an automatic HTTP
@@ -45,8 +46,10 @@ func (s *stack) reserveEdgePorts(ctx context.Context, p *project, functions []ma
 	if err := s.checkDeclaredPorts(ctx, p, functions, nil); err != nil {
 		return err
 	}
-	s.releasePortsOf(p) // during a reload, the edge keeps listening on them
-	p.ports = edgePorts{unavailable: map[int]bool{}}
+	kept := findPortsToKeep(p.ports.automatic, functions, s.isHeldByEdge)
+	keptPorts := slices.Collect(maps.Values(kept))
+	s.releasePortsOf(p, keptPorts) // during a reload, the edge keeps listening on them
+	p.ports = edgePorts{reserved: keptPorts, automatic: kept, unavailable: map[int]bool{}}
 	result := &p.ports
 	tryReserve := func(port int) bool {
 		ok := s.tryReserveEdgePort(port)
@@ -75,25 +78,50 @@ func (s *stack) reserveEdgePorts(ctx context.Context, p *project, functions []ma
 	remembered := readAutomaticPorts(path)
 	maps.DeleteFunc(remembered, func(name string, _ int) bool { return !s.clients.isRegistered(name) })
 	for i, f := range functions {
-		if !f.AcceptsHTTPPort() || f.HasHTTPPort() || len(f.Spec.Listen) == function.MaxListenPorts {
+		if !needsAutomaticPort(f) {
 			continue
 		}
-		port := chooseAutomaticPort(f.Name, remembered, func(port int) bool {
-			return f.WithHTTPPort(port).CheckEdgePorts() == nil && tryReserve(port)
-		})
+		port, isKept := result.automatic[f.Name]
+		if !isKept {
+			port = chooseAutomaticPort(f.Name, remembered, func(port int) bool {
+				return f.WithHTTPPort(port).CheckEdgePorts() == nil && tryReserve(port)
+			})
+		}
 		switch usualPort := remembered[f.Name]; {
 		case port == 0:
 			continue
 		case usualPort == 0:
 			remembered[f.Name] = port
-		case usualPort != port:
+		case usualPort != port && !isKept:
 			result.notes = append(result.notes,
 				fmt.Sprintf("%s, so %s uses port %d this time", describeUnavailablePort(usualPort), f.Name, port))
 		}
 		functions[i] = f.WithHTTPPort(port)
+		result.automatic[f.Name] = port
 		s.portUsers[port] = portUser{p, f.Name}
 	}
 	return writeAutomaticPorts(path, remembered)
+}
+
+func needsAutomaticPort(f manifest.Function) bool {
+	return f.AcceptsHTTPPort() && !f.HasHTTPPort() && len(f.Spec.Listen) != function.MaxListenPorts
+}
+
+// findPortsToKeep returns those of the current automatic ports that a reload to functions leaves as they are. Even a
+// substitute for the usual port stays, because a move would restart the function and cut off its clients.
+func findPortsToKeep(current map[string]int, functions []manifest.Function, isOpen func(port int) bool) map[string]int {
+	kept := map[string]int{}
+	for _, f := range functions {
+		port := current[f.Name]
+		if port == 0 || !needsAutomaticPort(f) {
+			continue
+		}
+		isDeclared := slices.ContainsFunc(functions, func(other manifest.Function) bool { return other.HasEdgePort(port) })
+		if !isDeclared && f.WithHTTPPort(port).CheckEdgePorts() == nil && isOpen(port) {
+			kept[f.Name] = port
+		}
+	}
+	return kept
 }
 
 func (s *stack) tryReserveEdgePort(port int) bool {
@@ -113,14 +141,16 @@ func writeAutomaticPorts(path string, remembered map[string]int) error {
 func (s *stack) releaseEdgePorts(p *project) {
 	s.edgePortsMu.Lock()
 	defer s.edgePortsMu.Unlock()
-	s.releasePortsOf(p)
+	s.releasePortsOf(p, nil)
 }
 
-// releasePortsOf is releaseEdgePorts for a caller that holds s.edgePortsMu.
-func (s *stack) releasePortsOf(p *project) {
+// releasePortsOf is releaseEdgePorts for a caller that holds s.edgePortsMu. The kept ports stay reserved.
+func (s *stack) releasePortsOf(p *project, kept []int) {
 	maps.DeleteFunc(s.portUsers, func(_ int, user portUser) bool { return user.project == p })
 	for _, port := range p.ports.reserved {
-		s.portAllocator.Release(port)
+		if !slices.Contains(kept, port) {
+			s.portAllocator.Release(port)
+		}
 	}
 }
 
