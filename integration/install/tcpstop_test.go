@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os/exec"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -185,6 +187,12 @@ redis-server --bind 127.0.0.1 --port $1 --daemonize yes --pidfile redis.pid
 while :; do sleep 0.1; done
 `
 
+// detachedUnixStore is like detachedStore, on the Unix socket store.sock.
+const detachedUnixStore = `trap 'redis-cli -s store.sock shutdown nosave; exit' TERM
+redis-server --port 0 --unixsocket store.sock --daemonize yes --pidfile redis.pid
+while :; do sleep 0.1; done
+`
+
 func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "redis-server", "node")
@@ -203,6 +211,12 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 		},
 		"process whose store is detached": {server + "}}", `store: {command: [sh, detached.sh, "%[2]d"]}`},
 		"the server is a process":         {redisWithTCPPort, `server: {command: "node server.js %[1]d %[2]d"}`},
+		"detached store without a client": {
+			strings.Replace(server, "%[2]d", "%[2]d idle", 1) + "}}", `store: {command: [sh, detached.sh, "%[2]d"]}`,
+		},
+		"detached store on a Unix socket": {
+			strings.Replace(server, "%[2]d", "store.sock", 1) + "}}", `store: {command: [sh, unix.sh, "%[2]d"]}`,
+		},
 	} {
 		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 			t.Run(name+", "+projects, func(t *testing.T) {
@@ -214,6 +228,7 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 				up := m.Up(t, writeApp(t, "shop", map[string]string{
 					"server.js":           storeClient,
 					"detached.sh":         detachedStore,
+					"unix.sh":             detachedUnixStore,
 					"slimfaas.local.yaml": fmt.Sprintf(manifest, unusedPort(t), unusedPort(t)),
 				}))
 				firstFunction, _, _ := strings.Cut(c.functions, ":")
@@ -225,6 +240,51 @@ func TestStoreOutlastsTheServerThatUsesIt(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// pooler forwards the connections to its first port to its second. It listens once the second does.
+const pooler = `const net = require('node:net')
+const [ownPort, storePort] = process.argv.slice(2)
+const dial = () => net.connect(storePort, '127.0.0.1')
+const forward = client => require('node:stream').pipeline(client, dial(), client, () => {})
+function start() {
+  const probe = dial().on('error', () => setTimeout(start, 50))
+  probe.on('connect', () => (probe.end(), net.createServer(forward).listen(ownPort, '127.0.0.1')))
+}
+start()
+`
+
+// The store does not descend from the script that stops it, as with a service of the system.
+func TestOutsideStoreOutlastsTheServerBehindAPooler(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "redis-cli", "node")
+	storePort := unusedPort(t)
+	dir := writeApp(t, "shop", map[string]string{
+		"server.js": storeClient,
+		"pooler.js": pooler,
+		"store.sh": `trap 'redis-cli -p $1 shutdown nosave; exit' TERM
+echo "store started" >>events.log
+while :; do sleep 0.1; done`,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  server: {command: "node server.js {port} %[2]d", annotations: {SlimFaas/Listen: %[1]d/tcp}}
+processes:
+  pooler: {command: "node pooler.js %[2]d %[3]d"}
+  store: {command: [sh, store.sh, "%[3]d"]}
+`, unusedPort(t), unusedPort(t), storePort),
+	})
+	store := exec.CommandContext(t.Context(), "redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(storePort),
+		"--dir", dir)
+	harness.Must(t, store.Start())
+	t.Cleanup(func() { _ = store.Wait() })
+	up := Machine{Command: localCommands(t)}.Up(t, dir)
+	up.runCLI("wake", "server", "--wait", waitTimeout.String())
+	up.awaitEvent("server connected", 1)
+	up.awaitEvent("store started", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "server got +OK"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }
 

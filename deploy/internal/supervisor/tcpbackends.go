@@ -31,7 +31,7 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 // processSockets describes how one of the user's processes uses the network.
 type processSockets struct {
 	listenPorts, peerPorts []int
-	// mayListenElsewhere is set for a Unix socket, and for a container, whose sockets are not the process's.
+	// mayListenElsewhere is set for a Unix socket, and for a container or a daemon, whose sockets are not the process's.
 	mayListenElsewhere bool
 }
 
@@ -72,13 +72,23 @@ func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
 }
 
 // backendPorts returns the ports of the listeners to which the functions are connected, except their own and SlimFaas'.
+// It follows the connections of those listeners too, such as that from a pooler to its database.
 func (s *stack) backendPorts(functions []manifest.Function, listeners []ports.Socket) (backendPorts []int) {
 	pids := s.fleet.PIDs(functionNames(functions))
-	peerPorts := ports.PeerPorts(pids)
 	ownListeners := ports.SocketsHeldBy(append(pids, s.fleet.ComponentPIDs()...), listeners)
-	for _, listener := range listeners {
-		if slices.Contains(peerPorts, listener.Port) && !slices.Contains(ownListeners, listener) {
+	for len(pids) > 0 {
+		peerPorts := slices.DeleteFunc(ports.PeerPorts(pids), func(port int) bool {
+			return slices.Contains(backendPorts, port)
+		})
+		pids = nil
+		for _, listener := range listeners {
+			if !slices.Contains(peerPorts, listener.Port) || slices.Contains(ownListeners, listener) {
+				continue
+			}
 			backendPorts = append(backendPorts, listener.Port)
+			if pid, _ := ports.FindOwner(listener); pid != 0 {
+				pids = append(pids, pid)
+			}
 		}
 	}
 	return backendPorts
@@ -92,7 +102,7 @@ func (r *restarter) readSockets(listeners []ports.Socket) processSockets {
 	pids := p.TreePIDs(false)
 	sockets := processSockets{
 		peerPorts:          ports.PeerPorts(pids),
-		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer(),
+		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
 	}
 	if r.port != 0 { // another program may listen on it for the process
 		sockets.listenPorts = append(sockets.listenPorts, r.port)

@@ -129,12 +129,7 @@ func (p *Process) newStopScope(spec Spec) *stopScope {
 
 // spareDetached moves the detached processes from t.members to t.spared. candidates are the possible descendants.
 func (t *processTree) spareDetached(candidates []procInfo) {
-	// An orphan whose mark is overwritten or unreadable, such as Redis or ssh-agent, may be another tree's. Only a
-	// port proves that it is a member.
-	procs := withDescendants(candidates, func(info procInfo) bool {
-		return info.parentPID == os.Getpid() && info.sessionID != t.root.manager.sessionID &&
-			info.startTicks >= t.root.startTicks && envValue(info.pid, envProcessMark) == ""
-	})
+	procs := withDescendants(candidates, t.root.mayBeUnmarkedOrphan) // only a port proves that one is a member
 	maps.Copy(procs, t.members)
 	t.scope.claimListeners(procs)
 	t.scope.claimTerminals(procs)
@@ -152,6 +147,37 @@ func (t *processTree) spareDetached(candidates []procInfo) {
 		}
 		delete(t.members, pid)
 	}
+}
+
+// mayBeUnmarkedOrphan reports whether a process may descend from p, although its mark is overwritten or unreadable, as
+// that of Redis or ssh-agent is. It may also be another command's.
+func (p *Process) mayBeUnmarkedOrphan(info procInfo) bool {
+	return info.parentPID == os.Getpid() && info.sessionID != p.manager.sessionID &&
+		info.startTicks >= p.startTicks && envValue(info.pid, envProcessMark) == ""
+}
+
+// MayHaveUnmarkedServer reports whether p may have started a server that TreePIDs does not find. One that listens on
+// the port of a running command is that command's, and does not count.
+func (p *Process) MayHaveUnmarkedServer(listeners []ports.Socket) bool {
+	isClaimed := func(listener ports.Socket) bool { return p.manager.isPortOfCommand(listener.Port) }
+	for pid := range withDescendants(p.listPossibleDescendants(), p.mayBeUnmarkedOrphan) {
+		held := ports.SocketsHeldBy([]int{pid}, listeners)
+		if !slices.ContainsFunc(held, isClaimed) && (len(held) > 0 || ports.ListensOnUnixSocket([]int{pid})) {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *Manager) isPortOfCommand(port int) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.running {
+		if slices.Contains(p.ownPorts(), port) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayBelongToAnother reports whether another running command of the user is old enough to have started a process.
