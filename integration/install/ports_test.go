@@ -76,7 +76,7 @@ func TestReloadKeepsASubstitutePort(t *testing.T) {
 	}
 	machine := Machine{Command: localCommands(t)}
 	up := start(machine)
-	up.portURL() // now its usual one
+	usualURL := up.portURL()
 	up.CtrlC()
 	rival := start(Machine{Command: localCommands(t)}) // the same name wants the same port
 	rival.portURL()
@@ -84,7 +84,11 @@ func TestReloadKeepsASubstitutePort(t *testing.T) {
 	up = machine.Up(t, up.dir)
 	defer requireAvailable(t, up.portURL())()
 	rival.CtrlC()
-	wantCLI(t, up, "up --reload", 0, "no function has changed")
+	want := []string{"no function has changed"}
+	if up.portURL() != usualURL { // they are equal if a parallel test had taken the first choice
+		want = append(want, "its usual port is "+strings.TrimPrefix(usualURL, "http://127.0.0.1:"))
+	}
+	wantCLI(t, up, "up --reload", 0, want...)
 	writeFile(t, up.dir, "slimfaas.local.yaml", strings.Replace(manifest, "command:", "environment: {A: b}, command:", 1))
 	wantCLI(t, up, "up --reload", 0, "restarted displaced", "also at "+up.portURL())
 }

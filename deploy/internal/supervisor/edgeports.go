@@ -92,7 +92,10 @@ func (s *stack) reserveEdgePorts(ctx context.Context, p *project, functions []ma
 			continue
 		case usualPort == 0:
 			remembered[f.Name] = port
-		case usualPort != port && !isKept:
+		case usualPort != port && isKept:
+			result.notes = append(result.notes,
+				fmt.Sprintf("%s keeps port %d until the project stops; its usual port is %d", f.Name, port, usualPort))
+		case usualPort != port:
 			result.notes = append(result.notes,
 				fmt.Sprintf("%s, so %s uses port %d this time", describeUnavailablePort(usualPort), f.Name, port))
 		}
