@@ -42,17 +42,37 @@ func findBackends(processes []processSockets, serverPorts, backendPorts []int) (
 	hasDetachedBackend := slices.ContainsFunc(backendPorts, func(port int) bool {
 		return !slices.ContainsFunc(processes, func(p processSockets) bool { return slices.Contains(p.listenPorts, port) })
 	})
+	calledPorts := withPortsOfClients(serverPorts, processes, backendPorts)
 	for _, p := range processes {
 		switch {
 		case containsAnyPort(p.listenPorts, backendPorts):
 			isBackend = append(isBackend, true)
-		case containsAnyPort(p.peerPorts, serverPorts):
+		case containsAnyPort(p.peerPorts, calledPorts):
 			isBackend = append(isBackend, false)
 		default:
 			isBackend = append(isBackend, len(p.listenPorts) > 0 || p.mayListenElsewhere || hasDetachedBackend)
 		}
 	}
 	return isBackend
+}
+
+// withPortsOfClients returns serverPorts, and the ports of the servers' direct and indirect clients. A client's own
+// clients must stop with it, because it may wait for them to disconnect before it saves.
+func withPortsOfClients(serverPorts []int, processes []processSockets, backendPorts []int) []int {
+	all := slices.Clone(serverPorts)
+	for i := 0; i < len(all); i++ {
+		for _, p := range processes {
+			if !slices.Contains(p.peerPorts, all[i]) || containsAnyPort(p.listenPorts, backendPorts) {
+				continue
+			}
+			for _, port := range p.listenPorts {
+				if !slices.Contains(all, port) {
+					all = append(all, port)
+				}
+			}
+		}
+	}
+	return all
 }
 
 func containsAnyPort(all, wanted []int) bool {

@@ -28,3 +28,24 @@ func TestFindBackends(t *testing.T) {
 		}
 	}
 }
+
+func TestClientsOfAClientAreNoBackends(t *testing.T) {
+	t.Parallel()
+	const serverPort, apiPort, proxyPort = 6380, 8080, 8081
+	processes := []processSockets{
+		{peerPorts: []int{proxyPort}, mayListenElsewhere: true},
+		{listenPorts: []int{proxyPort}, peerPorts: []int{apiPort}},
+		{listenPorts: []int{apiPort}, peerPorts: []int{serverPort, proxyPort}},
+	}
+	for name, c := range map[string]struct {
+		backendPorts []int
+		want         []bool
+	}{
+		"no backend":       {nil, []bool{false, false, false}},
+		"the last process": {[]int{apiPort}, []bool{true, true, true}},
+	} {
+		if got := findBackends(processes, []int{serverPort}, c.backendPorts); !slices.Equal(got, c.want) {
+			t.Errorf("findBackends() for a server that is connected to %s = %v, want %v", name, got, c.want)
+		}
+	}
+}
