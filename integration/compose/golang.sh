@@ -11,10 +11,11 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 mkdir -p "$root"/{bin,root,tmp,usr/local,go/pkg/mod/cache/download}
 
-# Use hard links where possible: these trees are several hundred megabytes.
-copy() { cp -al "$1" "$2" 2>/dev/null || cp -a "$1" "$2"; }
+# Use hard links where possible: these trees are several hundred megabytes. A failed attempt leaves its directories
+# behind, and -T keeps the second one from copying into them.
+copy() { cp -alT "$1" "$2" 2>/dev/null || cp -aT "$1" "$2"; }
 mkdir "$root/usr/local/go"
-for part in bin src pkg lib go.env VERSION; do copy "$goroot/$part" "$root/usr/local/go/"; done
+for part in bin src pkg lib go.env VERSION; do copy "$goroot/$part" "$root/usr/local/go/$part"; done
 
 for program in sh mkdir ln; do
   path=$(readlink -f "$(command -v $program)")
