@@ -381,3 +381,53 @@ functions:
 		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }
+
+// closingClient is like closingServer, but listens on the Unix socket app.sock, and is connected to the given port.
+const closingClient = `const net = require('node:net')
+const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+const server = net.createServer(c => (c.on('error', () => {}).resume(), log('proxy connected')))
+function start() {
+  const store = net.connect(process.argv[2], '127.0.0.1', () => store.write('PING\r\n'))
+  store.on('error', () => server.listening || setTimeout(start, 50)).once('data', () => server.listen('app.sock'))
+}
+start()
+process.on('SIGTERM', () => server.close(() => (log('saved'), process.exit())))
+`
+
+// unixProxy listens on a TCP port, and keeps a connection to app.sock, as nginx does for an event stream.
+const unixProxy = `const net = require('node:net')
+const dial = () => net.connect('app.sock').on('error', () => setTimeout(dial, 50))
+net.createServer().listen(0, '127.0.0.1', dial)
+`
+
+// The proxy looks like a backend, so it stops after the process that waits for it to disconnect.
+func TestClientThatWaitsForItsProxyIsNotKilled(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "node")
+	for name, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
+		t.Run(name, func(t *testing.T) {
+			m := Machine{Command: localCommands(t)}
+			if hasNeighbor {
+				m.Up(t, writeApp(t, "blog", map[string]string{"index.html": "ok"}))
+			}
+			up := m.Up(t, writeApp(t, "shop", map[string]string{
+				"app.js":   closingClient,
+				"proxy.js": unixProxy,
+				"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  store:
+    command: redis-server --bind 127.0.0.1 --port {port}
+    annotations: {SlimFaas/Listen: %[1]d/tcp}
+processes:
+  app: {command: [node, app.js, "%[1]d"]}
+  proxy: {command: [node, proxy.js]}
+`, unusedPort(t)),
+			}))
+			up.awaitEvent("proxy connected", 1)
+			up.runCLI("down")
+			if got, want := readEventLog(up.dir), "saved"; !strings.Contains(got, want) {
+				t.Errorf("events = %q, want them to contain %q", got, want)
+			}
+		})
+	}
+}

@@ -348,12 +348,12 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.processes = slices.DeleteFunc(s.processes, func(r *restarter) bool { return slices.Contains(processes, r) })
 	s.mu.Unlock()
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
-	remainingProcesses := processes
+	stopRemainingProcesses := func() { shutdownAll(processes) }
 	if slices.ContainsFunc(projectParts.Functions, hasTCPPort) {
 		clients := possibleTCPClients(projectParts.Functions)
 		s.fleet.Halt(clients)
 		s.fleet.RefuseCalls(clients) // not earlier, because their last requests may queue async calls
-		remainingProcesses = s.stopClientProcesses(processes, projectParts.Functions)
+		stopRemainingProcesses = s.stopClientProcesses(processes, projectParts.Functions)
 	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
@@ -365,7 +365,7 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 		})
 		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
 	})
-	shutdownAll(remainingProcesses)
+	stopRemainingProcesses()
 	for _, r := range processes {
 		s.portAllocator.Release(r.allocatedPort)
 	}

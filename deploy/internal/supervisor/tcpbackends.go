@@ -3,20 +3,21 @@ package supervisor
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// stopClientProcesses stops the processes that may need a TCP server among the functions to save their state. It
-// returns the others, such as a tunnel or a database, which that server may need to save its own.
-func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (backends []*restarter) {
+// stopClientProcesses stops the processes that may need a TCP server among the functions to save their state.
+// stopOthers stops the rest, such as a tunnel or a database, which that server may need to save its own.
+func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (stopOthers func()) {
 	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
 	var observed []processSockets
 	for _, r := range processes {
 		observed = append(observed, r.readSockets(listeners))
 	}
-	var clients []*restarter
+	var clients, backends []*restarter
 	for i, isBackend := range findBackends(observed, tcpServerPorts(functions), s.backendPorts(functions, listeners)) {
 		if isBackend {
 			backends = append(backends, processes[i])
@@ -24,8 +25,31 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 			clients = append(clients, processes[i])
 		}
 	}
-	shutdownAll(clients)
-	return backends
+	return stopBeforeBackends(clients, backends)
+}
+
+// stopBeforeBackends stops the clients, but leaves those that outlast their grace period to stopOthers. They may be
+// waiting for a supposed backend to disconnect, such as a proxy that is in a container or uses a Unix socket.
+func stopBeforeBackends(clients, backends []*restarter) (stopOthers func()) {
+	backendsStopping := make(chan struct{})
+	var stopped, stoppedOrOverdue sync.WaitGroup
+	for _, r := range clients {
+		stoppedOrOverdue.Add(1)
+		done := sync.OnceFunc(stoppedOrOverdue.Done)
+		if p := r.running.Load(); p != nil && len(backends) > 0 {
+			p.PostponeKill(done, backendsStopping)
+		}
+		stopped.Go(func() {
+			r.shutdown()
+			done()
+		})
+	}
+	stoppedOrOverdue.Wait()
+	return func() {
+		close(backendsStopping)
+		shutdownAll(backends)
+		stopped.Wait()
+	}
 }
 
 // processSockets describes how one of the user's processes uses the network.

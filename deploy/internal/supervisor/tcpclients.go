@@ -27,10 +27,10 @@ func (s *stack) stopBehindOpenTCPPorts() {
 	clients := possibleTCPClients(functions)
 	s.fleet.RefuseCalls(clients)
 	s.fleet.Halt(clients)
-	backends := s.stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
+	stopOthers := s.stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
 	s.fleet.RefuseCalls(functionNames(functions))
 	s.fleet.Halt(functionNames(functions)) // unlike Stop, it disconnects a server's clients before its stop signal
-	shutdownAll(backends)
+	stopOthers()
 }
 
 // possibleTCPClients names the functions that may need a TCP server, such as a database, to save their state, and

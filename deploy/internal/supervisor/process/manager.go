@@ -127,6 +127,7 @@ type Process struct {
 	wasStopped                   bool          // Stop was called before it exited; valid once done is closed
 	leftDescendants              bool          // some outlived its own exit; valid once done is closed
 	killReport                   string        // describes a SIGKILL after the grace period; valid once done is closed
+	postponedKill                atomic.Pointer[postponedKill]
 
 	outputDone chan struct{} // closed when all of its output has been read
 	outputTail tailBuffer

@@ -37,6 +37,17 @@ func (p *Process) Stop(forceStopCh <-chan struct{}) {
 	}
 }
 
+// PostponeKill prepares the stop of a process that may wait for programs that stop after it. If it outlasts its grace
+// period, onOverdue is called instead of sending SIGKILL, and a second grace period begins when resume is closed.
+func (p *Process) PostponeKill(onOverdue func(), resume <-chan struct{}) {
+	p.postponedKill.Store(&postponedKill{onOverdue: onOverdue, resume: resume})
+}
+
+type postponedKill struct {
+	onOverdue func()
+	resume    <-chan struct{}
+}
+
 // Signal sends sig to the process itself, unless it has exited.
 func (p *Process) Signal(sig syscall.Signal) {
 	select {
@@ -139,6 +150,7 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	deadline := time.NewTimer(gracePeriod)
 	defer deadline.Stop()
 	exited := t.root.exited
+	var resume <-chan struct{}
 	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
 		t.signalOrphans()
 		select {
@@ -154,7 +166,15 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 		case <-t.root.manager.closing:
 			return false
 		case <-deadline.C:
-			return t.refresh() && len(t.members) > 0
+			postponed := t.root.postponedKill.Swap(nil)
+			if postponed == nil {
+				return t.refresh() && len(t.members) > 0
+			}
+			postponed.onOverdue()
+			resume = postponed.resume
+		case <-resume:
+			resume = nil
+			deadline.Reset(gracePeriod)
 		case <-exited:
 			exited = nil
 		case <-time.After(interval):

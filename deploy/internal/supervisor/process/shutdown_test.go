@@ -104,6 +104,26 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 	waitForLog(t, p.Name, p.killReport)
 }
 
+func TestPostponedKillFollowsASecondGracePeriod(t *testing.T) {
+	t.Parallel()
+	const grace = 300 * time.Millisecond
+	p, _ := startScript(t, `trap '' TERM; echo set; exec sleep 1000`, Spec{GracePeriod: grace})
+	waitForLog(t, p.Name, "set")
+	resume := make(chan struct{})
+	var resumedAt time.Time
+	p.PostponeKill(func() {
+		resumedAt = time.Now()
+		close(resume)
+	}, resume)
+	p.Stop(nil)
+	if resumedAt.IsZero() {
+		t.Fatal("onOverdue was not called, want a call after the first grace period")
+	}
+	if elapsed := time.Since(resumedAt); elapsed < grace {
+		t.Errorf("killed %v after the resume, want at least %v", elapsed, grace)
+	}
+}
+
 func TestStopCanSkipGracePeriod(t *testing.T) {
 	t.Parallel()
 	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{GracePeriod: time.Hour})
