@@ -431,3 +431,44 @@ processes:
 		})
 	}
 }
+
+// unixStore is a TCP server that also listens on store.sock, and saves its state once the clients there have gone.
+const unixStore = `const net = require('node:net')
+const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+net.createServer(c => c.on('error', () => {}).resume()).listen(process.argv[2], '127.0.0.1')
+const server = net.createServer(c => (c.on('error', () => {}).resume(), log('client connected'))).listen('store.sock')
+process.on('SIGTERM', () => server.close(() => (log('saved'), process.exit())))
+`
+
+// stubbornClient listens, is connected to the given port and to store.sock, and ignores SIGTERM.
+const stubbornClient = `const net = require('node:net')
+process.on('SIGTERM', () => {})
+const dial = (address, next) => net.connect(address, next).on('error', () => setTimeout(dial, 50, address, next))
+const edge = {port: process.argv[2], host: '127.0.0.1'}
+net.createServer().listen(0, '127.0.0.1', () => dial(edge, () => dial('store.sock')))
+`
+
+// The client gets a second grace period, because the cache may be a backend. No edge can close its Unix connection.
+func TestServerOutlastsClientThatIgnoresSIGTERM(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "node")
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"store.js":  unixStore,
+		"client.js": stubbornClient,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  store:
+    command: node store.js {port}
+    shutdown: {timeoutSeconds: 10}
+    annotations: {SlimFaas/Listen: %[1]d/tcp}
+processes:
+  client: {command: [node, client.js, "%[1]d"], shutdown: {timeoutSeconds: 1}}
+  cache: {command: "redis-server --bind 127.0.0.1 --port {port}", port: %[2]d}
+`, unusedPort(t), unusedPort(t)),
+	}))
+	up.awaitEvent("client connected", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "saved"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
+	}
+}

@@ -17,27 +17,21 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 	for _, r := range processes {
 		observed = append(observed, r.readSockets(listeners))
 	}
-	var clients, backends []*restarter
-	for i, isBackend := range findBackends(observed, tcpServerPorts(functions), s.backendPorts(functions, listeners)) {
-		if isBackend {
-			backends = append(backends, processes[i])
-		} else {
-			clients = append(clients, processes[i])
-		}
-	}
-	return stopBeforeBackends(clients, backends)
-}
-
-// stopBeforeBackends stops the clients, but leaves those that outlast their grace period to stopOthers. They may be
-// waiting for a supposed backend to disconnect, such as a proxy that is in a container or uses a Unix socket.
-func stopBeforeBackends(clients, backends []*restarter) (stopOthers func()) {
-	backendsStopping := make(chan struct{})
+	isBackend := findBackends(observed, tcpServerPorts(functions), s.backendPorts(functions, listeners))
+	var backends []*restarter
 	var stopped, stoppedOrOverdue sync.WaitGroup
-	for _, r := range clients {
+	serversStopping := make(chan struct{})
+	for i, r := range processes {
+		if isBackend[i] {
+			backends = append(backends, r)
+			continue
+		}
 		stoppedOrOverdue.Add(1)
 		done := sync.OnceFunc(stoppedOrOverdue.Done)
-		if p := r.running.Load(); p != nil && len(backends) > 0 {
-			p.PostponeKill(done, backendsStopping)
+		// It may wait for a supposed backend to disconnect, such as a proxy in a container or on a Unix socket. Its second
+		// grace period begins with the servers' stop, because a server may in turn wait for it.
+		if p := r.running.Load(); p != nil && observed[i].mayListen() && slices.Contains(isBackend, true) {
+			p.PostponeKill(done, serversStopping)
 		}
 		stopped.Go(func() {
 			r.shutdown()
@@ -45,8 +39,8 @@ func stopBeforeBackends(clients, backends []*restarter) (stopOthers func()) {
 		})
 	}
 	stoppedOrOverdue.Wait()
+	close(serversStopping)
 	return func() {
-		close(backendsStopping)
 		shutdownAll(backends)
 		stopped.Wait()
 	}
@@ -58,6 +52,8 @@ type processSockets struct {
 	// mayListenElsewhere is set for a Unix socket, and for a container or a daemon, whose sockets are not the process's.
 	mayListenElsewhere bool
 }
+
+func (p processSockets) mayListen() bool { return len(p.listenPorts) > 0 || p.mayListenElsewhere }
 
 // findBackends reports for each process whether it must outlast the TCP servers, which listen on serverPorts and are
 // connected to backendPorts.
@@ -74,7 +70,7 @@ func findBackends(processes []processSockets, serverPorts, backendPorts []int) (
 		case containsAnyPort(p.peerPorts, calledPorts):
 			isBackend = append(isBackend, false)
 		default:
-			isBackend = append(isBackend, len(p.listenPorts) > 0 || p.mayListenElsewhere || hasDetachedBackend)
+			isBackend = append(isBackend, p.mayListen() || hasDetachedBackend)
 		}
 	}
 	return isBackend

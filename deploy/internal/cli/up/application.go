@@ -43,7 +43,7 @@ func (a *application) maxShutdownDuration() (total time.Duration) {
 		total += 2 * f.Shutdown.Timeout // for the shutdown hook, and again after SIGTERM
 	}
 	for _, p := range a.manifest.Processes {
-		total += p.ShutdownTimeout
+		total += 2 * p.ShutdownTimeout // a client of a TCP port can get a second grace period
 	}
 	for _, j := range a.manifest.Jobs {
 		total += j.ShutdownTimeout
