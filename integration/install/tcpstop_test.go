@@ -440,12 +440,11 @@ const server = net.createServer(c => (c.on('error', () => {}).resume(), log('cli
 process.on('SIGTERM', () => server.close(() => (log('saved'), process.exit())))
 `
 
-// stubbornClient listens, is connected to the given port and to store.sock, and ignores SIGTERM.
+// stubbornClient listens, is connected to store.sock, and ignores SIGTERM.
 const stubbornClient = `const net = require('node:net')
 process.on('SIGTERM', () => {})
-const dial = (address, next) => net.connect(address, next).on('error', () => setTimeout(dial, 50, address, next))
-const edge = {port: process.argv[2], host: '127.0.0.1'}
-net.createServer().listen(0, '127.0.0.1', () => dial(edge, () => dial('store.sock')))
+const dial = () => net.connect('store.sock').on('error', () => setTimeout(dial, 50))
+net.createServer().listen(0, '127.0.0.1', dial)
 `
 
 // The client gets a second grace period, because the cache may be a backend. No edge can close its Unix connection.
@@ -462,10 +461,11 @@ functions:
     shutdown: {timeoutSeconds: 10}
     annotations: {SlimFaas/Listen: %[1]d/tcp}
 processes:
-  client: {command: [node, client.js, "%[1]d"], shutdown: {timeoutSeconds: 1}}
+  client: {command: [node, client.js], shutdown: {timeoutSeconds: 1}}
   cache: {command: "redis-server --bind 127.0.0.1 --port {port}", port: %[2]d}
 `, unusedPort(t), unusedPort(t)),
 	}))
+	up.runCLI("wake", "store", "--wait", waitTimeout.String())
 	up.awaitEvent("client connected", 1)
 	up.runCLI("down")
 	if got, want := readEventLog(up.dir), "saved"; !strings.Contains(got, want) {

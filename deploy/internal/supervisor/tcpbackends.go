@@ -13,11 +13,12 @@ import (
 // stopOthers stops the rest, such as a tunnel or a database, which that server may need to save its own.
 func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (stopOthers func()) {
 	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
+	serverPIDs := s.fleet.PIDs(functionNames(functions))
 	var observed []processSockets
 	for _, r := range processes {
-		observed = append(observed, r.readSockets(listeners))
+		observed = append(observed, r.readSockets(listeners, serverPIDs))
 	}
-	isBackend := findBackends(observed, tcpServerPorts(functions), s.backendPorts(functions, listeners))
+	isBackend := findBackends(observed, tcpServerPorts(functions), s.backendPorts(serverPIDs, listeners))
 	var backends []*restarter
 	var stopped, stoppedOrOverdue sync.WaitGroup
 	serversStopping := make(chan struct{})
@@ -51,6 +52,12 @@ type processSockets struct {
 	listenPorts, peerPorts []int
 	// mayListenElsewhere is set for a Unix socket, and for a container or a daemon, whose sockets are not the process's.
 	mayListenElsewhere bool
+	// isUnixClient is set if the process is connected to a server's Unix socket, and isUnixBackend for the reverse.
+	isUnixClient, isUnixBackend bool
+}
+
+func (p processSockets) isKnownBackend(backendPorts []int) bool {
+	return p.isUnixBackend || containsAnyPort(p.listenPorts, backendPorts)
 }
 
 func (p processSockets) mayListen() bool { return len(p.listenPorts) > 0 || p.mayListenElsewhere }
@@ -65,9 +72,9 @@ func findBackends(processes []processSockets, serverPorts, backendPorts []int) (
 	calledPorts := withPortsOfClients(serverPorts, processes, backendPorts)
 	for _, p := range processes {
 		switch {
-		case containsAnyPort(p.listenPorts, backendPorts):
+		case p.isKnownBackend(backendPorts):
 			isBackend = append(isBackend, true)
-		case containsAnyPort(p.peerPorts, calledPorts):
+		case p.isUnixClient || containsAnyPort(p.peerPorts, calledPorts):
 			isBackend = append(isBackend, false)
 		default:
 			isBackend = append(isBackend, p.mayListen() || hasDetachedBackend)
@@ -82,7 +89,8 @@ func withPortsOfClients(serverPorts []int, processes []processSockets, backendPo
 	all := slices.Clone(serverPorts)
 	for i := 0; i < len(all); i++ {
 		for _, p := range processes {
-			if !slices.Contains(p.peerPorts, all[i]) || containsAnyPort(p.listenPorts, backendPorts) {
+			isClient := p.isUnixClient || slices.Contains(p.peerPorts, all[i])
+			if !isClient || p.isKnownBackend(backendPorts) {
 				continue
 			}
 			for _, port := range p.listenPorts {
@@ -111,12 +119,11 @@ func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
 	return serverPorts
 }
 
-// backendPorts returns the ports of the listeners to which the functions are connected, except their own and SlimFaas'.
+// backendPorts returns the ports of the listeners to which the servers are connected, except their own and SlimFaas'.
 // It follows the connections of those listeners too, such as that from a pooler to its database.
-func (s *stack) backendPorts(functions []manifest.Function, listeners []ports.Socket) (backendPorts []int) {
-	pids := s.fleet.PIDs(functionNames(functions))
-	ownListeners := ports.SocketsHeldBy(append(pids, s.fleet.ComponentPIDs()...), listeners)
-	for len(pids) > 0 {
+func (s *stack) backendPorts(serverPIDs []int, listeners []ports.Socket) (backendPorts []int) {
+	ownListeners := ports.SocketsHeldBy(slices.Concat(serverPIDs, s.fleet.ComponentPIDs()), listeners)
+	for pids := serverPIDs; len(pids) > 0; {
 		peerPorts := slices.DeleteFunc(ports.PeerPorts(pids), func(port int) bool {
 			return slices.Contains(backendPorts, port)
 		})
@@ -134,7 +141,7 @@ func (s *stack) backendPorts(functions []manifest.Function, listeners []ports.So
 	return backendPorts
 }
 
-func (r *restarter) readSockets(listeners []ports.Socket) processSockets {
+func (r *restarter) readSockets(listeners []ports.Socket, serverPIDs []int) processSockets {
 	p := r.running.Load()
 	if p == nil {
 		return processSockets{}
@@ -143,6 +150,8 @@ func (r *restarter) readSockets(listeners []ports.Socket) processSockets {
 	sockets := processSockets{
 		peerPorts:          ports.PeerPorts(pids),
 		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
+		isUnixClient:       ports.HasUnixConnection(pids, serverPIDs),
+		isUnixBackend:      ports.HasUnixConnection(serverPIDs, pids),
 	}
 	if r.port != 0 { // another program may listen on it for the process
 		sockets.listenPorts = append(sockets.listenPorts, r.port)

@@ -49,3 +49,16 @@ func TestClientsOfAClientAreNoBackends(t *testing.T) {
 		}
 	}
 }
+
+func TestUnixConnectionsDecideTheOrder(t *testing.T) {
+	t.Parallel()
+	const serverPort, webPort, proxyPort = 6380, 8080, 8081
+	processes := []processSockets{
+		{listenPorts: []int{webPort}, isUnixClient: true},
+		{listenPorts: []int{proxyPort}, peerPorts: []int{webPort}},
+		{peerPorts: []int{serverPort}, isUnixBackend: true},
+	}
+	if got, want := findBackends(processes, []int{serverPort}, nil), []bool{false, false, true}; !slices.Equal(got, want) {
+		t.Errorf("findBackends() = %v, want %v", got, want)
+	}
+}

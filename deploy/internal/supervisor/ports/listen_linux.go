@@ -42,7 +42,7 @@ func MayBeListening(port int) bool {
 	copy(request[12:], []byte{127, 0, 0, 1})
 	binary.NativeEndian.PutUint64(request[queryOneRequestSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
 	found := false
-	err := sockDiag.query(msgTypeQueryOne, 0, request, func([]byte) { found = true })
+	err := sockDiag.query(msgTypeQueryOne, 0, request, diagResponseSize, func([]byte) { found = true })
 	return found || (err != nil && !errors.Is(err, unix.ENOENT))
 }
 
@@ -65,7 +65,7 @@ func listListenersFromNetlink() (all []Socket, err error) {
 	request := make([]byte, queryAllRequestSize)
 	request[0] = unix.AF_INET
 	binary.NativeEndian.PutUint32(request[diagStatesOffset:], 1<<stateListen)
-	err = sockDiag.query(msgTypeQueryAll, unix.NLM_F_DUMP, request, func(msg []byte) {
+	err = sockDiag.query(msgTypeQueryAll, unix.NLM_F_DUMP, request, diagResponseSize, func(msg []byte) {
 		all = append(all, parseSocket(msg))
 	})
 	return all, err
@@ -82,8 +82,8 @@ type diagConn struct {
 	buffer []byte
 }
 
-// query sends a request and calls handle for each message of the response.
-func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle func([]byte)) error {
+// query sends a request and calls handle for each message of the response that has at least minSize bytes.
+func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, minSize int, handle func([]byte)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fd == 0 {
@@ -123,7 +123,7 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 				return nil
 			case m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4:
 				return fmt.Errorf("sock_diag query failed: %w", syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))))
-			case len(m.Data) >= diagResponseSize:
+			case len(m.Data) >= minSize:
 				handle(m.Data)
 				if flags&unix.NLM_F_DUMP == 0 {
 					return nil
@@ -146,16 +146,24 @@ func parseSocket(m []byte) Socket {
 		return s
 	}
 	s.IP = netip.AddrFrom16([16]byte(m[8:24]))
-	for attrs := m[diagResponseSize:]; len(attrs) >= unix.SizeofRtAttr; {
+	if value := findAttribute(m[diagResponseSize:], attrIPv6Only); len(value) > 0 {
+		s.IPv6Only = value[0] != 0
+	}
+	return s
+}
+
+// findAttribute returns the value of a netlink attribute, or nil if attrs has none of that type.
+func findAttribute(attrs []byte, attrType uint16) []byte {
+	for len(attrs) >= unix.SizeofRtAttr {
 		size := int(binary.NativeEndian.Uint16(attrs))
 		if size < unix.SizeofRtAttr || size > len(attrs) {
 			break
 		}
-		if binary.NativeEndian.Uint16(attrs[2:]) == attrIPv6Only && size > unix.SizeofRtAttr {
-			s.IPv6Only = attrs[unix.SizeofRtAttr] != 0
+		if binary.NativeEndian.Uint16(attrs[2:]) == attrType {
+			return attrs[unix.SizeofRtAttr:size]
 		}
 		// Attributes are padded to a multiple of 4 bytes.
 		attrs = attrs[min(len(attrs), (size+3)&^3):]
 	}
-	return s
+	return nil
 }
