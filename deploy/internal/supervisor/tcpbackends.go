@@ -13,12 +13,11 @@ import (
 // stopOthers stops the rest, such as a tunnel or a database, which that server may need to save its own.
 func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (stopOthers func()) {
 	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
-	serverPIDs := s.fleet.PIDs(functionNames(functions))
-	var observed []processSockets
+	var observed []programSockets
 	for _, r := range processes {
-		observed = append(observed, r.readSockets(listeners, serverPIDs))
+		observed = append(observed, r.readSockets(listeners))
 	}
-	isBackend := findBackends(observed, tcpServerPorts(functions), s.backendPorts(serverPIDs, listeners))
+	isBackend := findBackends(observed, s.readServerSockets(functions, listeners))
 	var backends []*restarter
 	var stopped, stoppedOrOverdue sync.WaitGroup
 	serversStopping := make(chan struct{})
@@ -47,64 +46,14 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 	}
 }
 
-// processSockets describes how one of the user's processes uses the network.
-type processSockets struct {
-	listenPorts, peerPorts []int
-	// mayListenElsewhere is set for a Unix socket, and for a container or a daemon, whose sockets are not the process's.
-	mayListenElsewhere bool
-	// isUnixClient is set if the process is connected to a server's Unix socket, and isUnixBackend for the reverse.
-	isUnixClient, isUnixBackend bool
-}
-
-func (p processSockets) isKnownBackend(backendPorts []int) bool {
-	return p.isUnixBackend || containsAnyPort(p.listenPorts, backendPorts)
-}
-
-func (p processSockets) mayListen() bool { return len(p.listenPorts) > 0 || p.mayListenElsewhere }
-
-// findBackends reports for each process whether it must outlast the TCP servers, which listen on serverPorts and are
-// connected to backendPorts.
-func findBackends(processes []processSockets, serverPorts, backendPorts []int) (isBackend []bool) {
-	// If no process owns a backend's port, any of them may be the script that stops that backend.
-	hasDetachedBackend := slices.ContainsFunc(backendPorts, func(port int) bool {
-		return !slices.ContainsFunc(processes, func(p processSockets) bool { return slices.Contains(p.listenPorts, port) })
-	})
-	calledPorts := withPortsOfClients(serverPorts, processes, backendPorts)
-	for _, p := range processes {
-		switch {
-		case p.isKnownBackend(backendPorts):
-			isBackend = append(isBackend, true)
-		case p.isUnixClient || containsAnyPort(p.peerPorts, calledPorts):
-			isBackend = append(isBackend, false)
-		default:
-			isBackend = append(isBackend, p.mayListen() || hasDetachedBackend)
-		}
+// readServerSockets describes the functions as if they were one program.
+func (s *stack) readServerSockets(functions []manifest.Function, listeners []ports.Socket) programSockets {
+	pids := s.fleet.PIDs(functionNames(functions))
+	accepted, opened := ports.UnixConnections(pids)
+	return programSockets{
+		served: toEndpoints(tcpServerPorts(functions), accepted),
+		used:   toEndpoints(s.backendPorts(pids, listeners), opened),
 	}
-	return isBackend
-}
-
-// withPortsOfClients returns serverPorts, and the ports of the servers' direct and indirect clients. A client's own
-// clients must stop with it, because it may wait for them to disconnect before it saves.
-func withPortsOfClients(serverPorts []int, processes []processSockets, backendPorts []int) []int {
-	all := slices.Clone(serverPorts)
-	for i := 0; i < len(all); i++ {
-		for _, p := range processes {
-			isClient := p.isUnixClient || slices.Contains(p.peerPorts, all[i])
-			if !isClient || p.isKnownBackend(backendPorts) {
-				continue
-			}
-			for _, port := range p.listenPorts {
-				if !slices.Contains(all, port) {
-					all = append(all, port)
-				}
-			}
-		}
-	}
-	return all
-}
-
-func containsAnyPort(all, wanted []int) bool {
-	return slices.ContainsFunc(wanted, func(port int) bool { return slices.Contains(all, port) })
 }
 
 // tcpServerPorts returns the ports on which clients reach the functions' TCP servers, through an edge or directly.
@@ -141,23 +90,33 @@ func (s *stack) backendPorts(serverPIDs []int, listeners []ports.Socket) (backen
 	return backendPorts
 }
 
-func (r *restarter) readSockets(listeners []ports.Socket, serverPIDs []int) processSockets {
+func (r *restarter) readSockets(listeners []ports.Socket) programSockets {
 	p := r.running.Load()
 	if p == nil {
-		return processSockets{}
+		return programSockets{}
 	}
 	pids := p.TreePIDs(false)
-	sockets := processSockets{
-		peerPorts:          ports.PeerPorts(pids),
-		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
-		isUnixClient:       ports.HasUnixConnection(pids, serverPIDs),
-		isUnixBackend:      ports.HasUnixConnection(serverPIDs, pids),
-	}
+	var listenPorts []int
 	if r.port != 0 { // another program may listen on it for the process
-		sockets.listenPorts = append(sockets.listenPorts, r.port)
+		listenPorts = append(listenPorts, r.port)
 	}
 	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
-		sockets.listenPorts = append(sockets.listenPorts, listener.Port)
+		listenPorts = append(listenPorts, listener.Port)
 	}
-	return sockets
+	accepted, opened := ports.UnixConnections(pids)
+	return programSockets{
+		served:             toEndpoints(listenPorts, accepted),
+		used:               toEndpoints(ports.PeerPorts(pids), opened),
+		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
+	}
+}
+
+func toEndpoints(tcpPorts []int, unixSocketIDs []uint64) (endpoints []endpoint) {
+	for _, port := range tcpPorts {
+		endpoints = append(endpoints, endpoint{port: port})
+	}
+	for _, id := range unixSocketIDs {
+		endpoints = append(endpoints, endpoint{unixSocketID: id})
+	}
+	return endpoints
 }

@@ -112,8 +112,8 @@ func PeerPorts(pids []int) []int {
 // ListensOnUnixSocket always returns false, because only Linux is asked for the state of Unix sockets.
 func ListensOnUnixSocket([]int) bool { return false }
 
-// HasUnixConnection always returns false, for the same reason.
-func HasUnixConnection(_, _ []int) bool { return false }
+// UnixConnections always returns none, for the same reason.
+func UnixConnections([]int) (accepted, opened []uint64) { return nil, nil }
 
 // HasConnections reports whether a local TCP port has an established connection. While lsof is stalled it
 // assumes so, because callers would otherwise stop a replica that may be serving a request.

@@ -16,31 +16,34 @@ const (
 	attrUnixPeer     = 2  // UNIX_DIAG_PEER
 )
 
-// HasUnixConnection reports whether any of the clients is connected to a Unix socket of any of the servers. It returns
-// false if the kernel does not tell.
-func HasUnixConnection(clientPIDs, serverPIDs []int) bool {
+// UnixConnections returns the Unix connections that the processes have accepted, and those that they have opened. Each
+// is identified by the ID of its accepted socket. Both lists are empty if the kernel does not tell.
+func UnixConnections(pids []int) (accepted, opened []uint64) {
 	request := make([]byte, unixRequestSize)
 	request[0] = unix.AF_UNIX
 	binary.NativeEndian.PutUint32(request[4:], 1<<stateEstablished)
 	binary.NativeEndian.PutUint32(request[12:], showUnixName|showUnixPeer)
-	var accepted []Socket
-	peerOf := map[uint64]Socket{}
+	var serverEnds, clientEnds []Socket
+	serverEndOf := map[Socket]uint64{}
 	err := sockDiag.query(unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, request, unixResponseSize, func(msg []byte) {
 		attrs := msg[unixResponseSize:]
 		peer := findAttribute(attrs, attrUnixPeer)
 		// An accepted socket has the name of its listener. A client's has none, and neither has a socketpair.
 		if findAttribute(attrs, attrUnixName) != nil && len(peer) >= 4 {
-			socket := Socket{ID: uint64(binary.NativeEndian.Uint32(msg[4:]))}
-			accepted = append(accepted, socket)
-			peerOf[socket.ID] = Socket{ID: uint64(binary.NativeEndian.Uint32(peer))}
+			serverEnd := Socket{ID: uint64(binary.NativeEndian.Uint32(msg[4:]))}
+			clientEnd := Socket{ID: uint64(binary.NativeEndian.Uint32(peer))}
+			serverEnds, clientEnds = append(serverEnds, serverEnd), append(clientEnds, clientEnd)
+			serverEndOf[clientEnd] = serverEnd.ID
 		}
 	})
 	if err != nil {
-		return false
+		return nil, nil
 	}
-	var peers []Socket
-	for _, socket := range SocketsHeldBy(serverPIDs, accepted) {
-		peers = append(peers, peerOf[socket.ID])
+	for _, serverEnd := range SocketsHeldBy(pids, serverEnds) {
+		accepted = append(accepted, serverEnd.ID)
 	}
-	return len(SocketsHeldBy(clientPIDs, peers)) > 0
+	for _, clientEnd := range SocketsHeldBy(pids, clientEnds) {
+		opened = append(opened, serverEndOf[clientEnd])
+	}
+	return accepted, opened
 }

@@ -4,10 +4,11 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 )
 
-func TestHasUnixConnectionKnowsTheDirection(t *testing.T) {
+func TestUnixConnectionsHaveADirection(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("unix", "") // the kernel picks an abstract name
 	if err != nil {
@@ -36,11 +37,14 @@ func TestHasUnixConnectionKnowsTheDirection(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = child.Wait() })
 
-	client, server := []int{child.Process.Pid}, []int{os.Getpid()}
-	if !HasUnixConnection(client, server) {
-		t.Error("HasUnixConnection(client, server) = false, want true")
+	acceptedByClient, openedByClient := UnixConnections([]int{child.Process.Pid})
+	if len(acceptedByClient) != 0 {
+		t.Errorf("the client has accepted %v, want no connection", acceptedByClient)
 	}
-	if HasUnixConnection(server, client) {
-		t.Error("HasUnixConnection(server, client) = true, want false")
+	if len(openedByClient) != 1 {
+		t.Fatalf("the client has opened %v, want one connection", openedByClient)
+	}
+	if acceptedByServer, _ := UnixConnections([]int{os.Getpid()}); !slices.Contains(acceptedByServer, openedByClient[0]) {
+		t.Errorf("the server has accepted %v, want the client's connection %d", acceptedByServer, openedByClient[0])
 	}
 }
