@@ -67,9 +67,13 @@ func TestProcessBehindAProxySavesItsState(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "redis-server", "node")
 	const proxyProcess = `proxy: {command: "node proxy.js %[2]d"}`
+	const proxyFunction = `, proxy: {command: "node proxy.js {port}", health: {tcp: true},
+  annotations: {SlimFaas/Listen: %[2]d/tcp, SlimFaas/ReplicasMin: "1"}}`
 	for name, c := range map[string]struct{ functions, processes string }{
-		"process, Unix socket": {"", `app: {command: "node app.js store.sock"}, ` + proxyProcess},
-		"process, TCP port":    {"", `app: {command: "node app.js %[1]d"}, ` + proxyProcess},
+		"process, Unix socket":  {"", `app: {command: "node app.js store.sock"}, ` + proxyProcess},
+		"process, TCP port":     {"", `app: {command: "node app.js %[1]d"}, ` + proxyProcess},
+		"function, Unix socket": {proxyFunction, `app: {command: "node app.js store.sock"}`},
+		"function, TCP port":    {proxyFunction, `app: {command: "node app.js %[1]d"}`},
 	} {
 		for projects, hasNeighbor := range map[string]bool{"last project": false, "one of two": true} {
 			t.Run(name+", "+projects, func(t *testing.T) {

@@ -350,10 +350,12 @@ func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter)
 	s.jobRunner.Remove(jobs) // first, because `slimfaas up` exits as soon as the functions are gone
 	stopRemainingProcesses := func() { shutdownAll(processes) }
 	if slices.ContainsFunc(projectParts.Functions, hasTCPPort) {
-		clients := possibleTCPClients(projectParts.Functions)
-		s.fleet.Halt(clients)
-		s.fleet.RefuseCalls(clients) // not earlier, because their last requests may queue async calls
-		stopRemainingProcesses = s.stopClientProcesses(processes, projectParts.Functions)
+		halt := func(names []string) {
+			s.fleet.Halt(names)
+			s.fleet.RefuseCalls(names) // not earlier, because their last requests may queue async calls
+		}
+		halt(possibleTCPClients(projectParts.Functions))
+		stopRemainingProcesses = s.stopClientProcesses(processes, projectParts.Functions, halt)
 	}
 	s.fleet.Remove(functionNames(projectParts.Functions), func() {
 		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)

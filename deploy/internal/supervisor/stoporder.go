@@ -1,6 +1,10 @@
 package supervisor
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+)
 
 // endpoint is what a client is connected to: either a TCP port, or the server's end of a Unix connection.
 type endpoint struct {
@@ -58,6 +62,23 @@ func withEndpointsOfClients(servers programSockets, processes []programSockets) 
 		}
 	}
 	return all
+}
+
+// findNeededServers reports for each function whether it serves one of the used endpoints, or whether one that does
+// needs it through a connection or a dependency. sockets has an element for each function.
+func findNeededServers(functions []manifest.Function, sockets []programSockets, used []endpoint) (isNeeded []bool) {
+	isNeeded = make([]bool, len(functions))
+	var mark func(used []endpoint, dependsOn []string)
+	mark = func(used []endpoint, dependsOn []string) {
+		for i, f := range functions {
+			if !isNeeded[i] && (sockets[i].servesAny(used) || slices.Contains(dependsOn, f.Name)) {
+				isNeeded[i] = true
+				mark(sockets[i].used, f.Spec.DependsOn)
+			}
+		}
+	}
+	mark(used, nil)
+	return isNeeded
 }
 
 func containsAny(all, wanted []endpoint) bool {

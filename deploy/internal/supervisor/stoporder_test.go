@@ -3,6 +3,8 @@ package supervisor
 import (
 	"slices"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
 func tcpEndpoints(ports ...int) []endpoint { return toEndpoints(ports, nil) }
@@ -72,5 +74,30 @@ func TestUnixConnectionsDecideTheOrder(t *testing.T) {
 	}
 	if got, want := findBackends(processes, server), []bool{false, false, true}; !slices.Equal(got, want) {
 		t.Errorf("findBackends() = %v, want %v", got, want)
+	}
+}
+
+func TestFindNeededServers(t *testing.T) {
+	t.Parallel()
+	const proxyPort, databasePort, cachePort, webPort = 8443, 5432, 6379, 8080
+	functions := []manifest.Function{{Name: "proxy"}, {Name: "cache"}, {Name: "database"}, {Name: "storage"}}
+	functions[1].Spec.DependsOn = []string{"storage"}
+	sockets := []programSockets{
+		{served: tcpEndpoints(proxyPort), used: tcpEndpoints(webPort)},
+		{served: tcpEndpoints(cachePort), used: tcpEndpoints(databasePort)},
+		{served: tcpEndpoints(databasePort), used: tcpEndpoints(cachePort)},
+		{},
+	}
+	for name, c := range map[string]struct {
+		used []endpoint
+		want []bool
+	}{
+		"nothing":      {nil, []bool{false, false, false, false}},
+		"the proxy":    {tcpEndpoints(proxyPort), []bool{true, false, false, false}},
+		"the database": {tcpEndpoints(databasePort), []bool{false, true, true, true}},
+	} {
+		if got := findNeededServers(functions, sockets, c.used); !slices.Equal(got, c.want) {
+			t.Errorf("findNeededServers() for a backend that uses %s = %v, want %v", name, got, c.want)
+		}
 	}
 }

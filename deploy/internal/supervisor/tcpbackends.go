@@ -11,7 +11,12 @@ import (
 
 // stopClientProcesses stops the processes that may need a TCP server among the functions to save their state.
 // stopOthers stops the rest, such as a tunnel or a database, which that server may need to save its own.
-func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest.Function) (stopOthers func()) {
+//
+// A process may stand between two servers, such as a proxy and a database. The functions in front of it are then
+// passed to halt, so that it can stop after them and before the others.
+func (s *stack) stopClientProcesses(
+	processes []*restarter, functions []manifest.Function, halt func(names []string),
+) (stopOthers func()) {
 	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
 	var observed []programSockets
 	for _, r := range processes {
@@ -19,17 +24,19 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 	}
 	isBackend := findBackends(observed, s.readServerSockets(functions, listeners))
 	var backends []*restarter
+	var usedByBackends []endpoint
 	var stopped, stoppedOrOverdue sync.WaitGroup
 	serversStopping := make(chan struct{})
 	for i, r := range processes {
 		if isBackend[i] {
 			backends = append(backends, r)
+			usedByBackends = append(usedByBackends, observed[i].used...)
 			continue
 		}
 		stoppedOrOverdue.Add(1)
 		done := sync.OnceFunc(stoppedOrOverdue.Done)
-		// It may wait for a supposed backend to disconnect, such as a proxy in a container or on a Unix socket. Its second
-		// grace period begins with the servers' stop, because a server may in turn wait for it.
+		// It may wait for a supposed backend to disconnect, such as a proxy in a container. Its second grace period
+		// begins with the servers' stop, because a server may in turn wait for it.
 		if p := r.running.Load(); p != nil && observed[i].mayListen() && slices.Contains(isBackend, true) {
 			p.PostponeKill(done, serversStopping)
 		}
@@ -40,10 +47,41 @@ func (s *stack) stopClientProcesses(processes []*restarter, functions []manifest
 	}
 	stoppedOrOverdue.Wait()
 	close(serversStopping)
+	stopBackends := func() { shutdownAll(backends) }
+	if front, needed := s.splitServers(functions, usedByBackends); len(front) > 0 && len(needed) > 0 {
+		halt(functionNames(front))
+		stopBackends = s.stopClientProcesses(backends, needed, halt)
+	}
 	return func() {
-		shutdownAll(backends)
+		stopBackends()
 		stopped.Wait()
 	}
+}
+
+// splitServers divides the running functions into those that are needed to serve the endpoints, and the others.
+func (s *stack) splitServers(functions []manifest.Function, used []endpoint) (others, needed []manifest.Function) {
+	var running []manifest.Function
+	var observed []programSockets
+	for _, f := range functions {
+		pids := s.fleet.PIDs([]string{f.Name})
+		if len(pids) == 0 {
+			continue
+		}
+		accepted, opened := ports.UnixConnections(pids)
+		running = append(running, f)
+		observed = append(observed, programSockets{
+			served: toEndpoints(tcpServerPorts([]manifest.Function{f}), accepted),
+			used:   toEndpoints(ports.PeerPorts(pids), opened),
+		})
+	}
+	for i, isNeeded := range findNeededServers(running, observed, used) {
+		if isNeeded {
+			needed = append(needed, running[i])
+		} else {
+			others = append(others, running[i])
+		}
+	}
+	return others, needed
 }
 
 // readServerSockets describes the functions as if they were one program.

@@ -24,12 +24,13 @@ func (s *stack) stopBehindOpenTCPPorts() {
 	}
 	s.drainEdges()
 	s.jobRunner.Stop() // first, because a run would use up its retries without the functions and processes
-	clients := possibleTCPClients(functions)
-	s.fleet.RefuseCalls(clients)
-	s.fleet.Halt(clients)
-	stopOthers := s.stopClientProcesses(s.takeProcesses(), functions) // afterwards, because the functions may need them
-	s.fleet.RefuseCalls(functionNames(functions))
-	s.fleet.Halt(functionNames(functions)) // unlike Stop, it disconnects a server's clients before its stop signal
+	halt := func(names []string) {
+		s.fleet.RefuseCalls(names)
+		s.fleet.Halt(names) // unlike Stop, it disconnects a server's clients before its stop signal
+	}
+	halt(possibleTCPClients(functions)) // before the processes, because the functions may need them
+	stopOthers := s.stopClientProcesses(s.takeProcesses(), functions, halt)
+	halt(functionNames(functions))
 	stopOthers()
 }
 
