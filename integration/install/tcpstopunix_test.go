@@ -146,3 +146,46 @@ processes:
 		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }
+
+// flushingServer listens on its first port once Redis has responded on the second. When it is asked to stop, it waits,
+// and then saves its state over the same connection.
+const flushingServer = `const net = require('node:net')
+const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+const [ownPort, storePort] = process.argv.slice(2)
+const server = net.createServer(c => c.on('error', () => {}).resume())
+let store
+function start() {
+  store = net.connect(storePort, '127.0.0.1', () => store.write('PING\r\n')).on('error', () => {})
+  store.on('close', () => server.listening ? process.exit() : setTimeout(start, 50))
+  store.once('data', () => server.listen(ownPort, '127.0.0.1', () => log('server connected')))
+}
+start()
+process.on('SIGTERM', () => setTimeout(() => {
+  store.on('data', reply => (log('server got ' + reply), process.exit())).write('SET state saved\r\n')
+}, 500))
+`
+
+// The second proxy is connected to a TCP server, as a client is, and only a Unix connection leads to it.
+func TestServerSavesThroughTwoProxies(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "redis-server", "node", "haproxy")
+	const proxyConfig = "listen proxy\n mode tcp\n bind %s\n server next %s\n"
+	storePort, proxyPort := unusedPort(t), unusedPort(t)
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"server.js":  flushingServer,
+		"first.cfg":  fmt.Sprintf(proxyConfig, fmt.Sprintf("127.0.0.1:%d", proxyPort), "unix@second.sock"),
+		"second.cfg": fmt.Sprintf(proxyConfig, "unix@second.sock", "unix@store.sock"),
+		"slimfaas.local.yaml": fmt.Sprintf("functions: {"+redisWithUnixSocket+`,
+  server: {command: "node server.js {port} %[2]d", health: {tcp: true},
+    annotations: {SlimFaas/Listen: %[3]d/tcp, SlimFaas/ReplicasMin: "1"}}}
+processes:
+  first: {command: haproxy -f first.cfg}
+  second: {command: haproxy -f second.cfg}
+`, storePort, proxyPort, unusedPort(t)),
+	}))
+	up.awaitEvent("server connected", 1)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "server got +OK"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
+	}
+}

@@ -31,6 +31,7 @@ func findBackends(processes []programSockets, servers programSockets) (isBackend
 		isOwner := func(p programSockets) bool { return slices.Contains(p.served, e) }
 		return e.port != 0 && !slices.ContainsFunc(processes, isOwner)
 	})
+	servers.used = withEndpointsOfBackends(servers.used, processes)
 	called := withEndpointsOfClients(servers, processes)
 	for _, p := range processes {
 		switch {
@@ -45,19 +46,27 @@ func findBackends(processes []programSockets, servers programSockets) (isBackend
 	return isBackend
 }
 
+// withEndpointsOfBackends returns the used endpoints, and those that the processes behind them use in turn.
+func withEndpointsOfBackends(used []endpoint, processes []programSockets) []endpoint {
+	all := slices.Clone(used)
+	for i := 0; i < len(all); i++ {
+		for _, p := range processes {
+			if slices.Contains(p.served, all[i]) {
+				all = appendMissing(all, p.used)
+			}
+		}
+	}
+	return all
+}
+
 // withEndpointsOfClients returns the endpoints of the servers, and those of their direct and indirect clients. A
 // client's own clients must stop with it, because it may wait for them to disconnect before it saves.
 func withEndpointsOfClients(servers programSockets, processes []programSockets) []endpoint {
 	all := slices.Clone(servers.served)
 	for i := 0; i < len(all); i++ {
 		for _, p := range processes {
-			if !slices.Contains(p.used, all[i]) || p.servesAny(servers.used) {
-				continue
-			}
-			for _, e := range p.served {
-				if !slices.Contains(all, e) {
-					all = append(all, e)
-				}
+			if slices.Contains(p.used, all[i]) && !p.servesAny(servers.used) {
+				all = appendMissing(all, p.served)
 			}
 		}
 	}
@@ -79,6 +88,15 @@ func findNeededServers(functions []manifest.Function, sockets []programSockets, 
 	}
 	mark(used, nil)
 	return isNeeded
+}
+
+func appendMissing(all, more []endpoint) []endpoint {
+	for _, e := range more {
+		if !slices.Contains(all, e) {
+			all = append(all, e)
+		}
+	}
+	return all
 }
 
 func containsAny(all, wanted []endpoint) bool {

@@ -77,6 +77,22 @@ func TestUnixConnectionsDecideTheOrder(t *testing.T) {
 	}
 }
 
+func TestBackendsOfABackendAreNoClients(t *testing.T) {
+	t.Parallel()
+	const databasePort, proxyPort, apiPort, toWeb = 5432, 8080, 8081, 1
+	servers := programSockets{served: tcpEndpoints(databasePort), used: tcpEndpoints(proxyPort)}
+	processes := []programSockets{
+		{served: tcpEndpoints(apiPort), used: tcpEndpoints(databasePort)},
+		{served: unixEndpoints(toWeb), used: tcpEndpoints(apiPort)},
+		{served: tcpEndpoints(proxyPort), used: unixEndpoints(toWeb)},
+		{used: tcpEndpoints(databasePort)},
+		{}, // a script
+	}
+	if got, want := findBackends(processes, servers), []bool{true, true, true, false, false}; !slices.Equal(got, want) {
+		t.Errorf("findBackends() = %v, want %v", got, want)
+	}
+}
+
 func TestFindNeededServers(t *testing.T) {
 	t.Parallel()
 	const proxyPort, databasePort, cachePort, webPort = 8443, 5432, 6379, 8080
