@@ -189,3 +189,37 @@ processes:
 		t.Errorf("events = %q, want them to contain %q", got, want)
 	}
 }
+
+// mutualPeer is connected to its peer's Unix socket. Its arguments are its name, that of its peer, and its TCP port.
+// The server saves its state once the backend has disconnected.
+const mutualPeer = `const net = require('node:net')
+const log = line => require('node:fs').appendFileSync('events.log', line + '\n')
+const [name, peer, port] = process.argv.slice(2)
+net.createServer(c => c.on('error', () => {}).resume()).listen(port, '127.0.0.1')
+const server = net.createServer(c => (c.on('error', () => {}).resume(), log('accepted'))).listen(name + '.sock')
+const dial = () => net.connect(peer + '.sock').on('error', () => setTimeout(dial, 50))
+dial()
+if (name === 'server') process.on('SIGTERM', () => server.close(() => (log('saved'), process.exit())))
+`
+
+func TestServerThatWaitsForItsBackendIsNotKilled(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "node")
+	up := Machine{Command: localCommands(t)}.Up(t, writeApp(t, "shop", map[string]string{
+		"peer.js": mutualPeer,
+		"slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  server:
+    command: node peer.js server backend {port}
+    health: {tcp: true}
+    annotations: {SlimFaas/Listen: %d/tcp, SlimFaas/ReplicasMin: "1"}
+processes:
+  backend: {command: node peer.js backend server 0}
+`, unusedPort(t)),
+	}))
+	up.awaitEvent("accepted", 2)
+	up.runCLI("down")
+	if got, want := readEventLog(up.dir), "saved"; !strings.Contains(got, want) {
+		t.Errorf("events = %q, want them to contain %q", got, want)
+	}
+}

@@ -47,10 +47,17 @@ func (s *stack) stopClientProcesses(
 	}
 	stoppedOrOverdue.Wait()
 	close(serversStopping)
-	stopBackends := func() { shutdownAll(backends) }
+	var stopBackends func()
 	if front, needed := s.splitServers(functions, usedByBackends); len(front) > 0 && len(needed) > 0 {
 		halt(functionNames(front))
 		stopBackends = s.stopClientProcesses(backends, needed, halt)
+	} else {
+		stopBackends = sync.OnceFunc(func() { shutdownAll(backends) })
+		// A server may wait for a backend to close a connection that passes no edge. If it outlasts its grace period, the
+		// backends therefore stop first, and it gets a second one.
+		if containsAny(usedByBackends, s.directEndpoints(functions, listeners)) {
+			s.fleet.PostponeKill(functionNames(functions), func() { go stopBackends() }, serversStopping)
+		}
 	}
 	return func() {
 		stopBackends()
@@ -94,6 +101,20 @@ func (s *stack) readServerSockets(functions []manifest.Function, listeners []por
 	}
 }
 
+// directEndpoints returns the endpoints that the functions' own processes serve.
+func (s *stack) directEndpoints(functions []manifest.Function, listeners []ports.Socket) []endpoint {
+	pids := s.fleet.PIDs(functionNames(functions))
+	accepted, _ := ports.UnixConnections(pids)
+	return toEndpoints(heldPorts(pids, listeners), accepted)
+}
+
+func heldPorts(pids []int, listeners []ports.Socket) (held []int) {
+	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
+		held = append(held, listener.Port)
+	}
+	return held
+}
+
 // tcpServerPorts returns the ports on which clients reach the functions' TCP servers, through an edge or directly.
 func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
 	for _, f := range functions {
@@ -107,7 +128,7 @@ func tcpServerPorts(functions []manifest.Function) (serverPorts []int) {
 }
 
 // backendPorts returns the ports of the listeners to which the servers are connected, except their own and SlimFaas'.
-// It follows the connections of those listeners too, such as that from a pooler to its database.
+// It follows the connections of those listeners too, because findBackends sees no pooler outside the stack.
 func (s *stack) backendPorts(serverPIDs []int, listeners []ports.Socket) (backendPorts []int) {
 	ownListeners := ports.SocketsHeldBy(slices.Concat(serverPIDs, s.fleet.ComponentPIDs()), listeners)
 	for pids := serverPIDs; len(pids) > 0; {
@@ -134,12 +155,9 @@ func (r *restarter) readSockets(listeners []ports.Socket) programSockets {
 		return programSockets{}
 	}
 	pids := p.TreePIDs(false)
-	var listenPorts []int
+	listenPorts := heldPorts(pids, listeners)
 	if r.port != 0 { // another program may listen on it for the process
 		listenPorts = append(listenPorts, r.port)
-	}
-	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
-		listenPorts = append(listenPorts, listener.Port)
 	}
 	accepted, opened := ports.UnixConnections(pids)
 	return programSockets{

@@ -40,7 +40,7 @@ func (a *application) repeatsManifestWarning(notice string) bool {
 // maxShutdownDuration is the longest that the configured shutdowns can take if they run one after another.
 func (a *application) maxShutdownDuration() (total time.Duration) {
 	for _, f := range a.manifest.Functions {
-		total += 2 * f.Shutdown.Timeout // for the shutdown hook, and again after SIGTERM
+		total += 3 * f.Shutdown.Timeout // for the shutdown hook, and up to two grace periods after SIGTERM
 	}
 	for _, p := range a.manifest.Processes {
 		total += 2 * p.ShutdownTimeout // a client of a TCP port can get a second grace period

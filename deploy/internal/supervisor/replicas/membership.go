@@ -42,8 +42,22 @@ func (f *Fleet) Functions() (functions []manifest.Function) {
 
 // PIDs returns the pids of the functions' replicas and of their descendants.
 func (f *Fleet) PIDs(names []string) (pids []int) {
-	var processes []*process.Process
+	for _, p := range f.runningProcesses(names) {
+		pids = append(pids, p.TreePIDs(false)...)
+	}
+	return pids
+}
+
+// PostponeKill calls [process.Process.PostponeKill] for the running replicas of the named functions.
+func (f *Fleet) PostponeKill(names []string, onOverdue func(), resume <-chan struct{}) {
+	for _, p := range f.runningProcesses(names) {
+		p.PostponeKill(onOverdue, resume)
+	}
+}
+
+func (f *Fleet) runningProcesses(names []string) (processes []*process.Process) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	for _, name := range names {
 		if w := f.workloads[name]; w != nil {
 			for _, r := range w.replicas {
@@ -53,11 +67,7 @@ func (f *Fleet) PIDs(names []string) (pids []int) {
 			}
 		}
 	}
-	f.mu.Unlock()
-	for _, p := range processes {
-		pids = append(pids, p.TreePIDs(false)...)
-	}
-	return pids
+	return processes
 }
 
 // Remove drains and stops functions, each before those that it depends on. They stay published meanwhile, so that the
