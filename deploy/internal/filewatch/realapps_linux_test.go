@@ -8,9 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -140,7 +142,7 @@ func TestRealApplications(t *testing.T) {
 			url := "http://127.0.0.1:" + port
 			testkit.Eventually(t, testkit.Deadline, "the application answers", func() bool { return httpGet(t, url) == nil })
 			ignoredRequests, detectedSaves := 0, 0
-			falseReports := p.drainReports() // reports during startup count as one misclassified request
+			falseReports := p.flushReports("started.py") // reports during startup count as one misclassified request
 			if len(falseReports) > 0 {
 				ignoredRequests--
 			}
@@ -148,15 +150,19 @@ func TestRealApplications(t *testing.T) {
 				if err := httpGet(t, url); err != nil {
 					t.Fatal(err)
 				}
-				if reported := p.drainReports(); len(reported) == 0 {
-					ignoredRequests++
-				} else {
-					falseReports = append(falseReports, reported...)
-				}
+				p.waitForBaseline()
 				name := []string{"views.py", "settings.json", "notes"}[i%3]
 				p.write(name, fmt.Sprint("version ", i))
-				if reported := p.waitForReports(); len(reported) == 1 && reported[0] == name {
+				reported := p.flushReports(fmt.Sprintf("round%d.py", i))
+				others := slices.DeleteFunc(slices.Clone(reported), func(path string) bool { return path == name })
+				if len(others) == 0 {
+					ignoredRequests++
+				}
+				falseReports = append(falseReports, others...)
+				if reportCount := len(reported) - len(others); reportCount == 1 {
 					detectedSaves++
+				} else {
+					t.Logf("round %d: the save of %s was reported %d times, want once", i, name, reportCount)
 				}
 			}
 			t.Logf(
@@ -164,10 +170,44 @@ func TestRealApplications(t *testing.T) {
 				ignoredRequests, rounds, falseReports, detectedSaves, rounds,
 			)
 			if tolerance := max(1, rounds/20); rounds-ignoredRequests > tolerance || rounds-detectedSaves > tolerance {
-				t.Error("too many changes were misclassified")
+				t.Errorf("misclassified %d requests and %d saves, want at most %d of each",
+					rounds-ignoredRequests, rounds-detectedSaves, tolerance)
 			}
 		})
 	}
+}
+
+// waitForBaseline returns once Watch has a sample of the write counters that includes all writes so far, and is old
+// enough to be the baseline of a new change. Without one, Watch attributes a save to the application's earlier writes.
+func (p *project) waitForBaseline() {
+	p.t.Helper()
+	for range 2 { // the first sample may have begun before this call
+		select {
+		case <-p.sampled:
+		case <-time.After(testkit.Deadline):
+			p.t.Fatalf("Watch took no sample in %v, want one every %v", testkit.Deadline, sampleInterval)
+		}
+	}
+	time.Sleep(2 * timestampTolerance) // twice, because the timestamps of files lag behind the clock
+}
+
+// flushReports returns all paths that Watch reports for the changes so far. It creates marker, which must be a new
+// source file, and waits for its report. Events arrive in order, so no earlier change is reported after it.
+func (p *project) flushReports(marker string) (reported []string) {
+	p.t.Helper()
+	// A link causes one event, whereas a write causes two and could be reported twice.
+	if err := os.Symlink("nowhere", filepath.Join(p.dir, marker)); err != nil {
+		p.t.Fatal(err)
+	}
+	for !slices.Contains(reported, marker) {
+		select {
+		case paths := <-p.reports:
+			reported = append(reported, paths...)
+		case <-time.After(testkit.Deadline):
+			p.t.Fatalf("reported %q, want also %q", reported, marker)
+		}
+	}
+	return slices.DeleteFunc(reported, func(path string) bool { return path == marker })
 }
 
 func httpGet(t *testing.T, url string) error {

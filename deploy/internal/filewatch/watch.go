@@ -46,6 +46,9 @@ type Options struct {
 	Since time.Time
 	// OnReady, if not nil, is called once all directories are watched.
 	OnReady func()
+
+	// onSample, if not nil, is called after each periodic sample of the write counters. Only tests set it.
+	onSample func()
 }
 
 // Watch calls onChange for file changes until ctx is done, except for those that the application made itself.
@@ -72,6 +75,7 @@ func Watch(ctx context.Context, o Options, onChange func(paths []string)) error 
 		classifier:     newClassifier(o),
 		pendingChanges: map[string]bool{},
 		since:          o.Since,
+		onSample:       o.onSample,
 	}
 	w.classifier.sampleWrites() // or else all earlier writes of the application would count against the first save
 	if err := w.rebuildWatches(); err != nil {
@@ -112,6 +116,7 @@ type watcher struct {
 	firstChangeAt  time.Time       // time of the first pending change
 	lastChangeAt   time.Time       // time of the last pending change
 	since          time.Time       // Options.Since during the first scan, and zero afterwards
+	onSample       func()          // Options.onSample
 }
 
 func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
@@ -124,6 +129,9 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 			return nil
 		case <-sampler.C:
 			w.classifier.sampleWrites() // record the application's write counters, as a baseline for later changes
+			if w.onSample != nil {
+				w.onSample()
+			}
 		case err, ok := <-w.notifier.Errors:
 			if !ok {
 				return errors.New("file watcher closed unexpectedly")

@@ -19,7 +19,8 @@ import (
 type project struct {
 	t       *testing.T
 	dir     string
-	reports chan string // the first path of each report
+	reports chan []string
+	sampled chan struct{} // signals a waiting test that Watch has sampled the write counters
 
 	extraFiles []string  // absolute paths to watch even if they are ignored or outside dir
 	outputLog  string    // the file that receives the application's stdout and stderr, if any
@@ -28,7 +29,7 @@ type project struct {
 
 func newProject(t *testing.T, files map[string]string) *project {
 	t.Helper()
-	p := &project{t: t, dir: t.TempDir(), reports: make(chan string, 100)}
+	p := &project{t: t, dir: t.TempDir(), reports: make(chan []string, 100), sampled: make(chan struct{})}
 	for name, content := range files {
 		p.write(name, content)
 	}
@@ -49,8 +50,14 @@ func (p *project) startWatch(listPIDs func() []int) {
 		ExtraFiles:     p.extraFiles,
 		ListPIDs:       listPIDs,
 		ListOutputLogs: func() []string { return []string{p.outputLog} },
+		onSample: func() {
+			select {
+			case p.sampled <- struct{}{}:
+			default:
+			}
+		},
 	}
-	go func() { done <- Watch(ctx, o, func(paths []string) { p.reports <- paths[0] }) }()
+	go func() { done <- Watch(ctx, o, func(paths []string) { p.reports <- paths }) }()
 	p.t.Cleanup(func() {
 		stop()
 		if err := <-done; err != nil {
@@ -84,12 +91,12 @@ func (p *project) runShell(line string) {
 	}
 }
 
-// drainReports collects reports until none has arrived for a while.
+// drainReports collects the first path of each report, until none has arrived for a while.
 func (p *project) drainReports() (all []string) {
 	for {
 		select {
-		case path := <-p.reports:
-			all = append(all, path)
+		case paths := <-p.reports:
+			all = append(all, paths[0])
 		case <-time.After(3 * debounceDelay):
 			return all
 		}
@@ -100,7 +107,7 @@ func (p *project) drainReports() (all []string) {
 func (p *project) waitForReports() []string {
 	select {
 	case first := <-p.reports:
-		return append([]string{first}, p.drainReports()...)
+		return append([]string{first[0]}, p.drainReports()...)
 	case <-time.After(testkit.Timeout(10 * time.Second)):
 		return nil
 	}
