@@ -128,7 +128,10 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 		case <-ctx.Done():
 			return nil
 		case <-sampler.C:
+			startedAt := time.Now()
 			w.classifier.sampleWrites() // record the application's write counters, as a baseline for later changes
+			// On a busy machine a sample outlasts the interval. Leave at least half of the time to the events.
+			sampler.Reset(max(sampleInterval, time.Since(startedAt)))
 			if w.onSample != nil {
 				w.onSample()
 			}

@@ -301,6 +301,35 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 	}
 }
 
+// Without a pause, Watch would handle about one event per sample, and fall ever further behind an application's log.
+func TestSlowSamplesLeaveTimeForEvents(t *testing.T) {
+	t.Parallel()
+	const sampleDuration = sampleInterval * 3 / 2
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var startedAt []time.Time
+	o := Options{
+		Dir:      t.TempDir(),
+		ListPIDs: noProcesses,
+		ListOutputLogs: func() []string { // called once per sample
+			startedAt = append(startedAt, time.Now())
+			switch len(startedAt) {
+			case 2: // the first periodic sample
+				time.Sleep(sampleDuration)
+			case 3:
+				stop()
+			}
+			return nil
+		},
+	}
+	if err := Watch(ctx, o, nil); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := startedAt[2].Sub(startedAt[1]), 2*sampleDuration; got < want {
+		t.Errorf("a slow sample and the next one began %v apart, want at least %v", got, want)
+	}
+}
+
 func TestWatchFailsForMissingDirectory(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "gone")
