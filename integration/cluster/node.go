@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -75,8 +76,12 @@ func (c *Cluster) Queues() []string {
 
 // Client returns a client for the whole queue, like the one that the edges (reverse proxies) use. Unlike
 // Node, it finds the Raft leader and retries. It is closed when the test ends.
+//
+// A busy machine can cause an election at any time, so by default the client waits for a leader for
+// testkit.Timeout(queueclient.LeaderWait).
 func (c *Cluster) Client(opts queueclient.Options) *queueclient.Client {
 	c.t.Helper()
+	opts.LeaderWait = cmp.Or(opts.LeaderWait, testkit.Timeout(queueclient.LeaderWait))
 	for _, name := range c.Queues() {
 		opts.Endpoints = append(opts.Endpoints, c.apiURL(name))
 	}

@@ -76,7 +76,8 @@ func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, opsPerSe
 	var client *queueclient.Client
 	for i := range writers + readers {
 		if i%8 == 0 {
-			client = c.Client(queueclient.Options{Name: "load"})
+			// These clients give up as early as an edge does, so that a fault rejects some of their writes.
+			client = c.Client(queueclient.Options{Name: "load", LeaderWait: queueclient.LeaderWait})
 		}
 		ownClient, clientID := client, load.newClientID()
 		load.wg.Go(func() {

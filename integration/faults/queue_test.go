@@ -327,7 +327,7 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	var wg sync.WaitGroup
 	statusBefore := harness.WaitForHealthyQueue(c, 20*time.Second)
 	for range clients {
-		client := c.Client(queueclient.Options{Name: "hasty"})
+		client := c.Client(queueclient.Options{Name: "hasty", LeaderWait: queueclient.LeaderWait})
 		random := chaos.Uint64()
 		wg.Go(func() {
 			for callsStarted.Add(1) <= calls {
