@@ -7,10 +7,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // RaftNet simulates network partitions between queue nodes. It is a set of proxies in front of the nodes'
@@ -19,8 +17,8 @@ import (
 // A cut behaves like packet loss: connections stay open, the bytes that TCP would retransmit arrive after
 // Heal, and no new connection is established while either direction is cut.
 //
-// RaftNet does not need root. It identifies the dialing node by looking up in /proc which process owns the
-// other end of the connection.
+// RaftNet does not need root. It identifies the dialing node by looking up which process owns the other end of the
+// connection.
 type RaftNet struct {
 	t         testing.TB
 	listeners map[string]net.Listener // by target node
@@ -112,16 +110,21 @@ func (r *RaftNet) updateCuts(change func()) {
 	r.cutsChanged = make(chan struct{})
 }
 
+// isCut reports whether any of the directions is cut. changed is closed when the cuts change.
+func (r *RaftNet) isCut(directions ...[2]string) (isCut bool, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, direction := range directions {
+		isCut = isCut || r.cutDirections[direction]
+	}
+	return isCut, r.cutsChanged
+}
+
 // waitUntilConnected blocks until none of the directions is cut. It returns false if the RaftNet has been
 // shut down.
 func (r *RaftNet) waitUntilConnected(directions ...[2]string) bool {
 	for {
-		r.mu.Lock()
-		changed, isCut := r.cutsChanged, false
-		for _, direction := range directions {
-			isCut = isCut || r.cutDirections[direction]
-		}
-		r.mu.Unlock()
+		isCut, changed := r.isCut(directions...)
 		if !isCut {
 			return r.ctx.Err() == nil
 		}
@@ -156,11 +159,11 @@ func (r *RaftNet) proxyConn(conn net.Conn, targetNode string) {
 		return // the dialer has already closed the connection
 	}
 	outbound, inbound := [2]string{sourceNode, targetNode}, [2]string{targetNode, sourceNode}
-	acceptedAt := time.Now()
-	if !r.waitUntilConnected(outbound, inbound) || time.Since(acceptedAt) > 100*time.Millisecond {
-		return // the link was cut: simulate a lost handshake, so the node dials again
+	if isCut, _ := r.isCut(outbound, inbound); isCut {
+		r.waitUntilConnected(outbound, inbound)
+		return // simulate a lost handshake, so the node dials again
 	}
-	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp",
+	target, err := (&net.Dialer{}).DialContext(r.ctx, "tcp",
 		fmt.Sprintf("127.0.0.1:%d", c.Ports()[targetNode]["raft"]))
 	if err != nil {
 		return
@@ -205,20 +208,11 @@ func findDialingNode(c *Cluster, conn net.Conn) (string, error) {
 	if !ok {
 		return "", errors.New("not TCP")
 	}
-	raw, err := os.ReadFile("/proc/net/tcp")
+	inode, err := socketInode(dialerAddr, proxyAddr)
 	if err != nil {
 		return "", err
 	}
-	dialerPortSuffix, proxyPortSuffix := fmt.Sprintf(":%04X", dialerAddr.Port), fmt.Sprintf(":%04X", proxyAddr.Port)
-	socketLink := ""
-	for line := range strings.Lines(string(raw)) {
-		// Columns 1, 2 and 9 are the local address, the remote address and the socket's inode.
-		columns := strings.Fields(line)
-		if len(columns) > 9 && strings.HasSuffix(columns[1], dialerPortSuffix) &&
-			strings.HasSuffix(columns[2], proxyPortSuffix) {
-			socketLink = "socket:[" + columns[9] + "]"
-		}
-	}
+	socketLink := fmt.Sprintf("socket:[%d]", inode)
 	for _, name := range c.Queues() {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", c.PID(name)))
 		for _, fdPath := range files {
