@@ -64,21 +64,28 @@ func waitForDoctor(t *testing.T, c *cluster.Cluster, wantStatus int, wantFinding
 	}
 }
 
-// waitForDoctorToSay waits until `slimfaas doctor` fails and prints all the texts, and returns its output on one line.
-func waitForDoctorToSay(t *testing.T, c *cluster.Cluster, texts ...string) (report string) {
+// waitForDoctorToSay waits until `slimfaas doctor` fails and prints all the texts.
+func waitForDoctorToSay(t *testing.T, c *cluster.Cluster, texts ...string) {
 	t.Helper()
 	c.Eventually(testkit.Deadline, fmt.Sprintf("doctor says %q", texts), func() error {
-		out, status := runSlimfaas(t, c, "doctor")
-		report = strings.Join(strings.Fields(out), " ")
-		for _, text := range texts {
-			if status != 1 || !strings.Contains(report, text) {
-				return fmt.Errorf("exit status %d, want 1 and %q in:\n%s", status, text, out)
-			}
-		}
-		t.Log("\n" + out)
-		return nil
+		_, err := checkDoctorSays(t, c, texts...)
+		return err
 	})
-	return report
+}
+
+// checkDoctorSays returns an error unless `slimfaas doctor` fails and prints all the texts. report is its output on
+// one line.
+func checkDoctorSays(t *testing.T, c *cluster.Cluster, texts ...string) (report string, err error) {
+	t.Helper()
+	out, status := runSlimfaas(t, c, "doctor")
+	report = strings.Join(strings.Fields(out), " ")
+	for _, text := range texts {
+		if status != 1 || !strings.Contains(report, text) {
+			return "", fmt.Errorf("exit status %d, want 1 and %q in:\n%s", status, text, out)
+		}
+	}
+	t.Log("\n" + out)
+	return report, nil
 }
 
 // TestDoctorFollowsALaptopStack starts with a healthy stack whose unsafe settings are no problem on loopback,

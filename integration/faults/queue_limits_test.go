@@ -32,7 +32,9 @@ func TestDoctorReportsEachLimitOfTheQueue(t *testing.T) {
 	})
 	waitForDoctor(t, c, 0)
 	sentCount := 0
+	// send repeats a call while the queue is unavailable, as during an election. All attempts have the same key.
 	send := func(function string) (status int, response string) {
+		t.Helper()
 		sentCount++
 		header := http.Header{"Slimfaas-Delay": {"1h"}}
 		var body []byte
@@ -42,9 +44,16 @@ func TestDoctorReportsEachLimitOfTheQueue(t *testing.T) {
 		case "large":
 			body = make([]byte, 512<<10)
 		}
-		status, text, err := c.Do(0, http.MethodPost, "/async-function/"+function+"/", header, body)
-		harness.Must(t, err)
-		return status, string(text)
+		c.Eventually(testkit.Deadline, "the queue accepts or refuses a call of "+function, func() error {
+			gotStatus, text, err := c.Do(0, http.MethodPost, "/async-function/"+function+"/", header, body)
+			harness.Must(t, err)
+			status, response = gotStatus, string(text)
+			if status == http.StatusServiceUnavailable {
+				return fmt.Errorf("got %d %s, want 202 or 429", status, response)
+			}
+			return nil
+		})
+		return status, response
 	}
 	fill := func(function, wantLimit string) {
 		t.Helper()
@@ -55,6 +64,18 @@ func TestDoctorReportsEachLimitOfTheQueue(t *testing.T) {
 		if status != http.StatusTooManyRequests || !strings.Contains(response, wantLimit) {
 			t.Fatalf("call of %s = %d %s, want 429 and %q", function, status, response, wantLimit)
 		}
+	}
+	var refusedAt time.Time
+	// Only the leader that has refused a call remembers it, so each attempt causes another refusal.
+	fillUntilDoctorSays := func(function, wantLimit string, texts ...string) (report string) {
+		t.Helper()
+		c.Eventually(testkit.Deadline, fmt.Sprintf("doctor says %q", texts), func() (err error) {
+			fill(function, wantLimit)
+			refusedAt = time.Now()
+			report, err = checkDoctorSays(t, c, texts...)
+			return err
+		})
+		return report
 	}
 	expectAccepted := func(function string) {
 		t.Helper()
@@ -74,8 +95,8 @@ func TestDoctorReportsEachLimitOfTheQueue(t *testing.T) {
 		}
 		return nil
 	})
-	fill("keyed", "idempotency keys (QUEUE_MAX_IDEMPOTENCY_KEYS)")
-	waitForDoctorToSay(t, c, "the quota of 5 idempotency keys for keyed is reached", "Raise QUEUE_MAX_IDEMPOTENCY_KEYS")
+	fillUntilDoctorSays("keyed", "idempotency keys (QUEUE_MAX_IDEMPOTENCY_KEYS)",
+		"the quota of 5 idempotency keys for keyed is reached", "Raise QUEUE_MAX_IDEMPOTENCY_KEYS")
 	harness.Must(t, os.WriteFile(maxKeysFile, []byte("1000"), 0o600))
 	for _, node := range c.Queues() {
 		c.Kill(node)
@@ -85,14 +106,18 @@ func TestDoctorReportsEachLimitOfTheQueue(t *testing.T) {
 	waitForDoctor(t, c, 0)
 
 	for _, limit := range []struct{ function, name string }{{"many", "unfinished calls"}, {"large", "bytes"}} {
-		fill(limit.function, "the queue's "+limit.name)
-		refusedAt := time.Now()
-		report := waitForDoctorToSay(t, c, limit.name+" for "+limit.function+" is reached")
+		report := fillUntilDoctorSays(limit.function, "the queue's "+limit.name,
+			limit.name+" for "+limit.function+" is reached")
 		remedy := regexp.MustCompile("slimfaas (calls " + limit.function + " --\\w+)").FindStringSubmatch(report)
 		if remedy == nil {
 			t.Fatalf("doctor prints no command that discards the backlog: %s", report)
 		}
-		harness.NewCLI(t, c).Run(remedy[1], 0, "")
+		c.Eventually(testkit.Deadline, remedy[0]+" succeeds", func() error {
+			if out, status := runSlimfaas(t, c, strings.Fields(remedy[1])...); status != 0 {
+				return fmt.Errorf("exit status %d, want 0:\n%s", status, out)
+			}
+			return nil
+		})
 		expectAccepted(limit.function)
 		if isFullSize || limit.function == "large" {
 			harness.Sleep(time.Until(refusedAt.Add(time.Minute)))
