@@ -2,8 +2,11 @@ package raftnode
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -15,6 +18,7 @@ func TestRolledBackDirectoryIsRejectedAtEveryStart(t *testing.T) {
 		c.waitForAdmission()
 		c.kill(0)
 		olderCopyDir := copyDir(t, c.configs[0].Dir)
+		shrinkSegments(t, olderCopyDir)
 		c.start(0)
 		for i := range uint64(20) {
 			c.mustPropose(acceptCallCommands(i+10, nil))
@@ -41,4 +45,19 @@ func TestRolledBackDirectoryIsRejectedAtEveryStart(t *testing.T) {
 			}
 		}
 	})
+}
+
+// shrinkSegments cuts most of the unused space off the nearly empty log in dir. A rejected start reads each segment
+// twice, which is slow with the race detector. The rest still has space for all entries of the test.
+func shrinkSegments(t *testing.T, dir string) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(dir, logstore.SegmentsDir, "*.log"))
+	if err != nil || len(segments) == 0 {
+		t.Fatalf("segments in %s = %q, %v, want at least one", dir, segments, err)
+	}
+	for _, segment := range segments {
+		if err := os.Truncate(segment, 64<<10); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
