@@ -118,11 +118,14 @@ func (s *scenario) expectCut(protection string, within time.Duration) {
 	s.hold = within
 }
 
-// silentRequest is a request whose response pauses. A group switch takes a feed for a standing connection after
-// a silence, which TestBystander checks, so that feed keeps sending.
+// silentRequest is a request whose response pauses. It must not count as a standing connection, which would stay open
+// only as long as the requests of its batch do.
 func silentRequest(s *scenario) {
 	s.hold = outlastingSleep
-	if s.stop == forGroup && s.isFeed() {
+	switch {
+	case s.stop == forSleep: // on one of NoWakePaths, a response without a length is an event stream
+		s.Down.Chunked = false
+	case s.stop == forGroup && s.isFeed(): // a silent feed is a standing connection, which TestBystander checks
 		s.Down.Count = 200
 		s.Down.Beat = time.Second
 	}
