@@ -3,10 +3,12 @@ package process
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -66,6 +68,13 @@ func startDetaching(t *testing.T, script string, spec Spec) (p *Process, child p
 			syscall.Kill(child.pid, syscall.SIGKILL)
 		}
 	})
+	// During an exec, the environment reads as empty, so the process seems to have no mark.
+	testkit.Eventually(t, testkit.Deadline, "the process has completed its last exec", func() bool {
+		if !isAlive(child.pid, child.startTicks) {
+			return true
+		}
+		return !slices.Contains(readArgv(child.pid), "idle.sh") && len(readEnviron(child.pid)) > 0
+	})
 	return p, child
 }
 
@@ -91,6 +100,27 @@ func TestStopSparesOnlyDetachedProcesses(t *testing.T) {
 				waitForLog(t, notice.LogName, p.Name+": detached processes were left running")
 			}
 		})
+	}
+}
+
+// If the command exits during a search, its children move to the supervisor, and the search can miss them.
+func TestOrphanStaysSparedWhenSearchMissesItsSessionLeader(t *testing.T) {
+	t.Parallel()
+	p, orphan := startDetaching(t, detachCases["its orphan with a pipe"].script+"\nexec sleep 1000", Spec{})
+	testkit.Eventually(t, testkit.Deadline, "the orphan is adopted", func() bool {
+		info, _ := readProcess(orphan.pid)
+		return info.parentPID == os.Getpid()
+	})
+	tree := &processTree{root: p, scope: p.newStopScope(Spec{Owner: p.owner})}
+	testkit.Eventually(t, testkit.Deadline, "the orphan is spared", func() bool {
+		tree.refresh()
+		return tree.spared[orphan.pid].pid != 0
+	})
+	// A search from an unused pid finds the orphans with p's mark, but not the children of p.
+	tree.root = &Process{PID: math.MaxInt32, manager: p.manager, mark: p.mark}
+	tree.refresh()
+	if tree.spared[orphan.pid].pid == 0 {
+		t.Errorf("the stop spares %q, want pid %d among them", describeProcesses(tree.spared), orphan.pid)
 	}
 }
 

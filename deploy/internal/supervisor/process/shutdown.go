@@ -257,9 +257,13 @@ func (t *processTree) kill() {
 func (t *processTree) refresh() bool {
 	t.groupIsEmpty = t.groupIsEmpty || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
 	candidates := t.root.listPossibleDescendants()
-	for pid := range t.members { // a process that is being reparented can be missing from the candidates
-		if info, err := readProcess(pid); err == nil {
-			candidates = append(candidates, info)
+	// A process that is being reparented can be missing from the candidates. A spared one is needed too, because
+	// others may be detached only through it.
+	for _, known := range []map[int]procInfo{t.members, t.spared} {
+		for pid := range known {
+			if info, err := readProcess(pid); err == nil {
+				candidates = append(candidates, info)
+			}
 		}
 	}
 	// The members are the live candidates that match, and their live descendants.
