@@ -109,6 +109,10 @@ func (s *scenario) stopFor(reason stopReason) {
 			`"Behavior": {"ScaleDown": {"StabilizationWindowSeconds": 0}}}'`}
 	case forGroup:
 		s.annotations = []string{`SlimFaas/ExclusiveMinStay: "1s"`, `SlimFaas/ExclusiveMaxWait: "1s"`}
+	case forTimedPause:
+		if s.isStanding() { // a pause closes a silent one before the timeout, as soon as its batch has no request left
+			flowingStream(s)
+		}
 	}
 }
 
