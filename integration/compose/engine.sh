@@ -11,6 +11,10 @@
 set -euo pipefail
 
 if [ "${ENGINE_INSIDE:-}" != yes ]; then
+  if [ "$(id -u)" != 0 ]; then
+    echo "engine.sh: a private engine needs root. To test on a running engine instead, start it, and free port 30021." >&2
+    exit 1
+  fi
   keep=${ENGINE_DIR:-}
   ENGINE_DIR=${keep:-$(mktemp -d /var/tmp/slimfaas-engine.XXXXXX)}
   export ENGINE_DIR ENGINE_INSIDE=yes

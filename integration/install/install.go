@@ -27,6 +27,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/integration/internal/testnet"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -180,6 +181,7 @@ func withProcessGroup(attr *syscall.SysProcAttr) *syscall.SysProcAttr {
 // localCommands returns a Machine.Command for the local machine. The commands share a state directory that is
 // removed when the test ends.
 func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
+	testnet.OccupyDefaultPorts(t)
 	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
 	stateDir, err := os.MkdirTemp("", "up-é 100%-")
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/testnet"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -21,6 +22,7 @@ func TestProjectsKeepNamesURLsAndCalls(t *testing.T) {
 }
 
 func testProjectsKeepNamesURLsAndCalls(t *testing.T, baseBinDir string) {
+	testnet.OccupyDefaultPorts(t)
 	root := t.TempDir()
 	run := func(binDir, project string, args ...string) string {
 		t.Helper()
@@ -76,6 +78,7 @@ func testProjectsKeepNamesURLsAndCalls(t *testing.T, baseBinDir string) {
 
 func TestTakenPortIsRefusedOnAStackOfTheBaseCommit(t *testing.T) {
 	baseBinDir := baseCommit.binDir(t)
+	testnet.OccupyDefaultPorts(t)
 	root := t.TempDir()
 	run := func(binDir, project string, wantCode int, args ...string) string {
 		t.Helper()

@@ -1,3 +1,3 @@
 // Package testnet gives a test a network of its own, with several addresses and a DNS server, and injects faults into
-// its sockets. It needs Linux.
+// its sockets. Most of it needs Linux.
 package testnet
