@@ -36,6 +36,7 @@ func unusedPort(t testing.TB) int {
 // Redis and PostgreSQL, started by shell commands, sleep and wake 20 times in a full run. No key may be lost, and
 // PostgreSQL must never run crash recovery.
 func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node", "psql", "pg_isready", "redis-server", "redis-cli")
 	sleepCycles := 2
 	if os.Getenv("SLIMFAAS_FULL") != "" {

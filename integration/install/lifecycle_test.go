@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // gracefulApp is a Node server, or a background worker if its argument is "worker", that takes a moment after
@@ -72,6 +74,7 @@ func (u *Up) awaitOutput(pattern string) []string {
 }
 
 func TestApplicationsStopGracefully(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node", "npm")
 	for name, files := range map[string]map[string]string{
 		"npm start":      {"package.json": `{"scripts": {"start": "node app.js web"}}`},
@@ -106,6 +109,7 @@ func TestApplicationsStopGracefully(t *testing.T) {
 }
 
 func TestTerminalReportsSIGKILLAndExits(t *testing.T) {
+	harness.LimitedParallel(t)
 	const ignoreSIGTERMScript = `trap '' TERM; echo $0 started >>events.log; exec "$@"`
 	up := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", "stubborn.sh": ignoreSIGTERMScript,
@@ -146,6 +150,7 @@ jobs:
 }
 
 func TestDependenciesStartFirstAndStopLast(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node")
 	for name, annotation := range map[string]string{"on demand": "", "always on": `, SlimFaas/ReplicasMin: "1"`} {
 		t.Run(name, func(t *testing.T) {
@@ -169,6 +174,7 @@ functions:
 }
 
 func TestEnvFileIsReadAtEveryStart(t *testing.T) {
+	harness.LimitedParallel(t)
 	up := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", ".env": "TOKEN=old\nGONE=here\n",
 		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\n" +
@@ -189,6 +195,7 @@ func TestEnvFileIsReadAtEveryStart(t *testing.T) {
 }
 
 func TestDetachAndDown(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node")
 	m := Machine{Command: localCommands(t)}
 	other := m.Up(t, writeApp(t, "other", map[string]string{"index.html": "the other"}))
@@ -228,6 +235,7 @@ func TestDetachAndDown(t *testing.T) {
 // A function name belongs to one directory while that directory is running or has stored calls. Another
 // directory that asks for the name gets a numbered one instead, with an explanation.
 func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
+	harness.LimitedParallel(t)
 	m := Machine{Command: localCommands(t)}
 	writeSite := func(name string) string { return writeApp(t, name, map[string]string{"index.html": name}) }
 	m.Up(t, writeSite("anchor")) // keeps the stack running

@@ -6,11 +6,14 @@ import (
 	"net/url"
 	"os/exec"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestOriginSettingsApplyPerDirectory runs three application directories in one stack. The first and the last
 // set EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS, and each setting must affect only that directory's function.
 func TestOriginSettingsApplyPerDirectory(t *testing.T) {
+	harness.LimitedParallel(t)
 	localCommand := localCommands(t)
 	start := func(name string, env ...string) *Up {
 		m := Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // stopUpInSharedStack stops one `slimfaas up` with a signal while others keep using the same SlimFaas
@@ -42,6 +44,7 @@ func waitForNotFound(t *testing.T, url string) {
 // TestDirectoriesShareOneStack checks that several `up` commands share one stack, which starts with the first
 // and stops with the last.
 func TestDirectoriesShareOneStack(t *testing.T) {
+	harness.LimitedParallel(t)
 	m := Machine{Command: localCommands(t)}
 	writeSite := func(name, body string) string { return writeApp(t, name, map[string]string{"index.html": body}) }
 	shop, api, other := writeSite("shop", "the shop"), writeSite("api", "the api"), writeSite("shop", "another shop")
@@ -95,6 +98,7 @@ func TestDirectoriesShareOneStack(t *testing.T) {
 
 // A queued call must survive a stop of the whole stack, and run when its directory is brought up again.
 func TestAsyncCallsSurviveStackRestart(t *testing.T) {
+	harness.LimitedParallel(t)
 	if _, err := exec.LookPath("sleep"); err != nil {
 		t.Skip("there is no program sleep")
 	}

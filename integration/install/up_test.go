@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestMain puts the built slimfaas into PATH, as an installation does.
@@ -38,6 +39,7 @@ func writeApp(t *testing.T, name string, files map[string]string) string {
 
 // TestBasicWorkflow serves a static site, so it needs no program other than slimfaas.
 func TestBasicWorkflow(t *testing.T) {
+	harness.LimitedParallel(t)
 	if _, err := exec.LookPath("slimfaas"); err != nil {
 		t.Fatalf("run `make build` first: %v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -28,6 +29,7 @@ require('node:http').createServer((req, res) => {
 // TestWatch checks that --watch restarts a function when its source changes, but not for files that it writes
 // itself.
 func TestWatch(t *testing.T) {
+	harness.LimitedParallel(t)
 	for _, program := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is not installed here", program)
@@ -76,6 +78,7 @@ console.log(who, state)
 `
 
 func TestWatchRestartsForEverySave(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node")
 	up := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
 		"app.js": versionedApp, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
@@ -147,6 +150,7 @@ func openWebSocket(t *testing.T, up *Up) {
 }
 
 func TestWatchClosesWebSockets(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node")
 	dir := writeApp(t, "chat", map[string]string{"app.js": webSocketApp, "Procfile": "web: node app.js\n"})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
@@ -170,6 +174,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) {
 `
 
 func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
+	harness.LimitedParallel(t)
 	requirePrograms(t, "node")
 	dir := writeApp(t, "shop", map[string]string{"app.js": signalApp, "slimfaas.local.yaml": `functions:
   db: {command: node app.js db, watch: false, annotations: {SlimFaas/ReplicasMin: "1"}}
@@ -198,6 +203,7 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 }
 
 func TestWatchSeesSaveAtStart(t *testing.T) {
+	harness.LimitedParallel(t)
 	files := map[string]string{"z/config.json": "{}", "Procfile": "web: exec sleep 600\n"}
 	dir := writeApp(t, "early", files)
 	for i := range 1000 { // the watcher reaches z last
