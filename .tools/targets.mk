@@ -1,15 +1,17 @@
 # Linters, generators, and the care of modules. The Makefile of the root includes this file.
 .PHONY: linters vuln tools protobuf docs tidy pins last-release apidiff verify
 # LINT_PREBUILT=dir uses the golangci-lint in that directory instead of building the pinned version.
-golangci = "$(or $(LINT_PREBUILT),$(CURDIR)/bin/tools)/golangci-lint" run --config $(root)/.golangci.yml ./...
+# The linter is faster if it collects garbage less often.
+golangci = GOGC=$${GOGC:-400} GOMEMLIMIT=$${GOMEMLIMIT:-3GiB} \
+  "$(or $(LINT_PREBUILT),$(CURDIR)/bin/tools)/golangci-lint" run --config $(root)/.golangci.yml
 # Cached findings contain absolute paths. With those of another checkout, the exclusions by path would not match.
 linters: export GOLANGCI_LINT_CACHE := $(CURDIR)/bin/lint-cache
 linters: check-go $(if $(LINT_PREBUILT),,bin/tools/golangci-lint)
 	@cd integration && go run ./docs check
 	@test -z "$$(gofmt -l $(MODULES))" || { gofmt -l $(MODULES); exit 1; }
-	@for m in $(MODULES); do echo "== $$m"; (cd $$m && $(golangci)); done
+	@echo "== $(MODULES)" && $(golangci) $(MODULES:%=./%/...) # one run analyzes their common dependencies once
 	@for m in $(SEPARATE_MODULES); do \
-	  echo "== $$m"; (cd $$m && GOWORK=off $(golangci)); done
+	  echo "== $$m"; (cd $$m && GOWORK=off $(golangci) ./...); done
 govulncheck = go run golang.org/x/vuln/cmd/govulncheck@latest $(if $(VULNDB),-db "file://$(abspath $(VULNDB))")
 vuln: ## run govulncheck if its database is reachable; VULNDB=dir uses a local copy
 	@if [ -n "$(VULNDB)" ]; then [ -f "$(VULNDB)/index/db.json" ] || \
