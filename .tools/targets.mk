@@ -50,7 +50,7 @@ tidy: ## run go mod tidy in each module
 	@.tools/modules.sh tidy
 pins: ## pin the modules to each other at HEAD for `go install`; a workflow runs this after a merge
 	@.tools/modules.sh pins
-LAST_RELEASE := 14738631
+LAST_RELEASE := 28d79283
 last-release:
 	@echo $(LAST_RELEASE)
 apidiff: bin/tools/apidiff ## fail if the exported Go API is incompatible with that of LAST_RELEASE
