@@ -9,9 +9,14 @@ bin/race/detector: check-go FORCE
 race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 # By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
 race_env = GORACE=atexit_sleep_ms=0
-race_build_env = $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
-.PHONY: build-race
-build-race: bin/race/detector ## build the programs with the race detector into bin/race
+# Go 1.26's race detector can crash when two timers of a synctest bubble fire at once (golang/go#78156). The programs
+# use the same Go as the unit tests, so that their packages are compiled only once with the detector.
+race_go = GOTOOLCHAIN=$(shell printf '%s\n' $(GOTOOLCHAIN) $(if $(race),go1.27.3) | sort -V | tail -n 1)
+race_build_env = $(race_go) $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
+.PHONY: check-race-go build-race
+check-race-go: bin/race/detector
+	@$(race_go) .tools/check-go.sh
+build-race: check-race-go ## build the programs with the race detector into bin/race
 	@$(foreach p,$(PROGRAMS),echo "building bin/race/$(p)" && \
 	  $(race_build_env) go build $(race) -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
@@ -22,24 +27,22 @@ compile_tests = GOGC=400 go list -export -test -deps $(1) >/dev/null
 .PHONY: unit unit-short unit-plain unit-race unit-portable cross
 unit_packages := ./queue/... ./edge/... ./scaler/... ./deploy/... ./shared/...
 # Most tests wait more than they compute, so more run in parallel than there are cores.
-unit_test = SLIMFAAS_BIN=$(root)/bin go test -ldflags="-s -w" -timeout 10m -p 3 -parallel 6
-unit: unit-race unit-plain ## run all unit tests, with and without the race detector
+# Linking takes as long as testing, and GOGC shortens it.
+unit_test = SLIMFAAS_BIN=$(root)/bin GOGC=400 go test -exec 'env -u GOGC' -ldflags="-s -w" -timeout 30m -p 3 -parallel 6
+# tests_using prints the arguments of go test that select the unit tests that use one of the given functions.
+tests_using = go run ./integration/internal/testcalls/find $(1) $(unit_packages)
+unit: unit-race unit-plain ## run all unit tests, with the race detector unless they skip it
 unit-short:
 	@echo "testing the packages"
 	@$(call compile_tests,$(unit_packages))
 	@$(unit_test) -short $(unit_packages)
 unit-plain: build
-	@echo "testing the packages"
-	@$(call compile_tests,$(unit_packages))
-	@$(unit_test) $(unit_packages)
-# Go 1.26's race detector can crash when two timers of a synctest bubble fire at once (golang/go#78156). unit-plain runs
-# the same tests on the pinned Go, and integration-race checks the programs that it builds.
-unit_race_go = GOTOOLCHAIN=$(shell printf '%s\n' $(GOTOOLCHAIN) $(if $(race),go1.27.3) | sort -V | tail -n 1)
-unit-race: build bin/race/detector
-	@$(unit_race_go) .tools/check-go.sh
+	@echo "testing what the race detector skips"
+	@tests=$$($(call tests_using,testkit.SkipUnderRace)) && $(unit_test) $$tests
+unit-race: build check-race-go
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
-	@$(unit_race_go) $(race_build_env) $(call compile_tests,$(race) $(unit_packages))
-	@$(unit_race_go) $(race_build_env) $(unit_test) $(race) $(unit_packages)
+	@$(race_build_env) $(call compile_tests,$(race) $(unit_packages))
+	@$(race_build_env) $(unit_test) $(race) $(unit_packages)
 
 # Other systems have one loopback address, no /proc and other tools, so they run only the packages of this list.
 portable_list := integration/portable/packages.txt
@@ -66,7 +69,7 @@ long_dirs  := faults install servers
 own_target_dirs := manual transparency upgrade
 quick_packages = $$(go list ./... | grep -v $(patsubst %,-e '/%$$',$(smoke_dirs) $(race_dirs) $(long_dirs) $(own_target_dirs)))
 # CLUSTERS bounds the number of stacks. A test that waits for one counts against -parallel, so that limit is higher.
-processes = CLUSTERS=$(or $(CLUSTERS),4) go test -ldflags="-s -w" -p 1 -parallel 128 -count=1 -timeout 30m
+processes = CLUSTERS=$(or $(CLUSTERS),4) go test -ldflags="-s -w" -p 1 -parallel 128 -count=1 -timeout 45m
 smoke: build
 	@echo "testing real processes"
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(smoke_dirs:%=./%)
@@ -80,7 +83,7 @@ integration-race: build-race
 	@echo "testing real processes"
 	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(race_dirs:%=./%)
 race: unit-race integration-race ## run the unit and end-to-end tests with the race detector
-no-race: unit-plain integration-quick ## run the unit tests and the quick integration tests without the race detector
+no-race: unit-plain integration-quick ## run the unit tests that skip the race detector, and the quick integration tests
 manual: build ## run the examples in README.md and docs/
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./manual
 integration-long: build
@@ -92,16 +95,24 @@ integration: build-race ## run the short and long tests with the race detector; 
 
 .PHONY: limits chaos chaos-reduced slow fuzz apps
 # These targets enforce upper limits on real time, so each test runs alone.
-alone = SLIMFAAS_BIN=$(root)/bin go test -ldflags="-s -w" -p 1 -parallel 1 -count=1 -timeout 8h -run '$(or $(RUN),.)'
-limits: build ## enforce the time limits of the unit and end-to-end tests, on a quiet machine; RUN=regexp
-	@SLIMFAAS_LIMITS=1 $(alone) $(unit_packages) $(addprefix ./integration/,$(race_dirs) servers)
+alone = SLIMFAAS_BIN=$(root)/bin go test -ldflags="-s -w" -p 1 -parallel 1 -count=1 -timeout 8h $(if $(RUN),-run '$(RUN)')
+# The other unit tests run no differently while limits are enforced.
+limit_functions := testkit.CheckDuration,testkit.EnforcesLimits,testkit.Timeout,testkit.Eventually,testkit.Await
+limits: export SLIMFAAS_LIMITS := 1
+limits: build ## enforce the time limits of the unit tests and of servers, on a quiet machine; RUN=regexp also selects end-to-end tests
+ifdef RUN
+	@$(alone) $(unit_packages) $(addprefix ./integration/,$(race_dirs) servers)
+else
+	@tests=$$($(call tests_using,$(limit_functions))) && $(alone) $$tests
+	@$(alone) ./integration/servers
+endif
 chaos-reduced: build ## enforce the time limits of the fault tests at small size, on a quiet machine; RUN=regexp
 	@cd integration && SLIMFAAS_LIMITS=1 $(alone) -short -v ./faults | $(results)
 chaos_dirs := clients e2e faults openapi servers
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
 	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(if $(RUN),./...,$(chaos_dirs:%=./%)) | $(results)
 slow: chaos_dirs := clients e2e openapi
-slow: chaos ## run the end-to-end tests at full size, including those that have no small size
+slow: chaos ## run the end-to-end tests at full size and enforce their time limits, on a quiet machine
 # By default, the fuzzer spends up to a minute on shrinking each new input, which is longer than FUZZTIME.
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \

@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Race builds replace the raw system calls with ordinary ones. Because this test calls testkit.SkipUnderRace,
-// `make unit` runs all tests of the package again without the race detector, and so with the raw calls.
+// Race builds replace the raw system calls with ordinary ones. `make test` runs all tests of the package with the raw
+// calls.
 func TestRawSyscallsReturnCountsAndErrors(t *testing.T) {
 	testkit.SkipUnderRace(t)
 	t.Parallel()
