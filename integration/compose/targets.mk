@@ -5,9 +5,11 @@ images_of_bin = $(MAKE) -j1 -C $(root) --no-print-directory images-of-bin
 STACK_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/docker.sock} COMPOSE="$(COMPOSE)" && \
   (cd $(root)/scaler/internal/dockeragent && \
     $(root)/bin/compose-conformance.test -test.v -test.run "$(or $(RUN),$(if $(SHORT),^TestConformance,.))" -test.timeout 5m) && \
-  $(root)/bin/compose-e2e.test $(short) -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT)
+  $(root)/bin/compose-e2e.test $(short) -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" \
+    $(if $(SKIP),-test.skip "^TestCompose$$/$(SKIP)") -test.timeout $(COMPOSE_TIMEOUT)
 ALLINONE_TESTS = export COMPOSE="$(COMPOSE)" && \
-  cd allinone && $(root)/bin/allinone-e2e.test $(short) -test.v -test.run "$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT)
+  cd allinone && $(root)/bin/allinone-e2e.test $(short) -test.v -test.run "$(or $(RUN),.)" \
+    $(if $(SKIP),-test.skip "$(SKIP)") -test.timeout $(COMPOSE_TIMEOUT)
 PODMAN_TESTS = cd allinone && \
   $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile|TestStopByUser)" -test.timeout 5m
 
@@ -18,15 +20,16 @@ $(POOL): integration/install/testdata/pool/package.json
 	  npm install --prefix bin/tools/pool --ignore-scripts --no-audit --no-fund --loglevel=error || \
 	  echo "e2e-compose: node-postgres could not be installed; the test of PostgreSQL cannot run" >&2
 
-# Use the running engine if there is one and CURRENT_ENGINES is not set. Otherwise engine.sh starts a private one, or two
-# for the short suite, whose halves mostly wait. They do not overlap while time limits are enforced.
-e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp
+# Use the running engine if there is one, CURRENT_ENGINES is not set, and port 30021 is free. Otherwise engine.sh starts
+# a private one, or two for the short suite, whose halves mostly wait. They do not overlap while time limits are enforced.
+e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp, SKIP=regexp
 	@cd scaler && go test -c -o $(root)/bin/compose-conformance.test \
 	  ./internal/dockeragent
 	@cd integration && go test -c -tags compose -o $(root)/bin/compose-e2e.test ./compose && \
 	  go test -c -tags compose -o $(root)/bin/allinone-e2e.test ./compose/allinone
 	@cd integration/compose && export COMPOSE="$(COMPOSE)" && \
-	engine=$$([ -z "$(CURRENT_ENGINES)" ] && docker version >/dev/null 2>&1 || echo ./engine.sh); \
+	engine=$$([ -z "$(CURRENT_ENGINES)" ] && docker version >/dev/null 2>&1 && \
+	  ! (: </dev/tcp/127.0.0.1/30021) 2>/dev/null || echo ./engine.sh); \
 	if [ -z "$$engine" ] || [ -n "$${SLIMFAAS_FULL:-}$${SLIMFAAS_LIMITS:-}$${ENGINE_DIR:-}" ]; then \
 	  exec $$engine bash -euc '$(images_of_bin); status=0; ($(STACK_TESTS)) || status=1; \
 	    $(ALLINONE_TESTS) && exit $$status'; fi; \
