@@ -21,6 +21,10 @@ jobs:
         with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
       - run: make lint verify
   test:
+    strategy:
+      fail-fast: false
+      matrix: # together, the targets of make test-race test-long transparency
+        targets: [unit-race, unit-plain smoke integration-quick manual, integration-race, test-long, transparency]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -31,7 +35,7 @@ jobs:
       # Ubuntu forbids mounts in a user namespace, which the tests of the manual need.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       # Tests that need root or a server that the runner lacks fail under CI=true. Here they are skipped instead.
-      - run: CI='' make test-race test-long transparency
+      - run: CI='' make ${{ matrix.targets }}
   macos:
     if: ${{ !inputs.only-linux }}
     runs-on: macos-latest
