@@ -18,11 +18,14 @@ target_env := $(if $(PLATFORM),GOOS=$(word 1,$(subst /, ,$(PLATFORM))) GOARCH=$(
 go_build = go build -ldflags '$(LDFLAGS)'
 
 .PHONY: programs
+# .ci/run sets CI_PROGRAMS_BUILT for parts that run side by side, so that none replaces a program that another is using.
+ifndef CI_PROGRAMS_BUILT
 programs: check-go
 	@mkdir -p $(target)/bin
 	@$(foreach p,$(PROGRAMS),echo "building $(target:.=)$(if $(PLATFORM),/)bin/$(p)" && \
 	  $(target_env) $(go_build) -o $(target)/bin/$(p) $(package_$(p)) &&) true
 	@$(if $(PLATFORM),echo "building bin/slimfaas for this machine" && $(go_build) -o bin/slimfaas $(package_slimfaas))
+endif
 
 .PHONY: install-command
 install-command: check-go

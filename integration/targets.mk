@@ -5,7 +5,7 @@ short = $(if $(SHORT),-test.short)
 
 # Without a C compiler there is no race detector, and the tests run without the detector.
 bin/race/detector: check-go FORCE
-	@mkdir -p $(@D) && $(user_go_env) .tools/race.sh >$@
+	@mkdir -p $(@D) && $(user_go_env) .tools/race.sh >$@.$$$$ && mv $@.$$$$ $@ # another make may be reading it
 race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 # By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
 race_env = GORACE=atexit_sleep_ms=0

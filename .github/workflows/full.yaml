@@ -9,7 +9,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [test, no-race, manual, race, test-long, lint, transparency, transparency-full, e2e-web, limits, chaos-reduced, slow, timing, fuzz, e2e-install, apps, e2e-kube-long, e2e-kube-limits, e2e-kube-helm, e2e-kube-edges, e2e-kube-nodes, e2e-compose, e2e-release, verify, upgrade-all, chart, cross, next-go]
+        part: [test, no-race, manual, unit-race, integration-race, test-long, lint, transparency-full, e2e-web, limits, chaos-reduced, slow, timing, fuzz, e2e-install, apps, e2e-kube-long, e2e-kube-limits, e2e-kube-helm, e2e-kube-edges, e2e-kube-nodes, e2e-compose, e2e-release, verify, upgrade-all, chart, cross, next-go]
     runs-on: ubuntu-latest
     timeout-minutes: 180
     # The tests install Debian's packages, and create namespaces, mounts and a container engine.

@@ -70,11 +70,13 @@ func TestFullWorkflowRunsEveryPartOfCI(t *testing.T) {
 		return words
 	}
 	defined := findWords(`(?m)^part_([\w-]+)\(\)`, script)
-	listed := findWords(`(?m)^(?:gate|extra)=\((.*)\)`, script)
+	listed := findWords(`(?m)^(?:quick|slow|extra)=\((.*)\)`, script)
 	if len(defined) == 0 || !slices.Equal(defined, listed) {
 		t.Errorf(".ci/run defines the parts %q, but its lists have %q", defined, listed)
 	}
-	want := slices.DeleteFunc(defined, func(part string) bool { return strings.HasSuffix(part, "-core") })
+	want := slices.DeleteFunc(defined, func(part string) bool { // subsets of other parts
+		return strings.HasSuffix(part, "-core") || part == "transparency"
+	})
 	got := findWords(`part: \[(.*)\]`, readRepoFile(t, ".github/workflows/full.yaml"))
 	if !slices.Equal(got, want) {
 		t.Errorf("the workflow runs %q, want %q", got, want)
