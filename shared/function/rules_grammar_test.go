@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // parseRules returns the specification for a list of rules, and whether a rule is reported as invalid.
@@ -98,6 +99,7 @@ func TestValidRulesAreLiteral(t *testing.T) {
 // After any character is inserted into valid rules, either they are still valid, or they are reported and every
 // private path stays private.
 func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(53, 1))
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // The simulation counts time in steps of one second.
@@ -220,6 +221,7 @@ func (s *groupSimulation) hasWaitingCalls() bool {
 }
 
 func TestGroupsExcludeAndNeverStarve(t *testing.T) {
+	testkit.SkipUnderRace(t)
 	t.Parallel()
 	schedules := 1000
 	if os.Getenv("SLIMFAAS_FULL") != "" {

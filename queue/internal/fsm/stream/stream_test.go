@@ -150,6 +150,7 @@ func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 }
 
 func TestBacklogTakesLittleMemory(t *testing.T) {
+	testkit.SkipUnderRace(t)
 	testkit.SkipIfShort(t)
 	const count, batchSize = 200_000, 1000
 	heapBytes := func() int64 {
