@@ -103,20 +103,7 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 	waitForWrites("writes at the end", 200)
 	stopWriters()
 
-	var hash string
-	eventually(t, "equal states", func() bool {
-		distinctHashes := map[string]bool{}
-		for _, n := range nodes {
-			// "hash" returns a hash of the node's state. The ignored result is whether the command was sent.
-			resp, _, err := n.request("hash", time.Second)
-			if err != nil {
-				return false
-			}
-			distinctHashes[resp] = true
-			hash = resp
-		}
-		return len(distinctHashes) == 1
-	})
+	hash := waitForEqualHashes(t, nodes, 20*time.Second)
 	t.Logf("acknowledged %d, refused %d, unknown %d, longest gap %v, state %s",
 		len(history.acknowledgedIDs), len(history.rejectedIDs),
 		len(history.unknownOutcomeIDs), history.longestGapBetweenAcks.Round(time.Millisecond), hash)
@@ -126,6 +113,33 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 	for _, n := range nodes {
 		checkNodeMatchesHistory(t, n, history)
 	}
+}
+
+// waitForEqualHashes waits until all nodes have the same state and payloads, and returns their hash.
+func waitForEqualHashes(t *testing.T, nodes []*nodeProcess, timeout time.Duration) (hash string) {
+	t.Helper()
+	err := testkit.Await(t.Context(), timeout, testkit.PollInterval, func() error {
+		for i, n := range nodes {
+			// A node reads all payloads for this, and goes on if the request times out. Retries would slow it further.
+			got, _, err := n.request("hash", testkit.Deadline)
+			if err != nil {
+				return fmt.Errorf("asking %s: %w", n.config.Name, err)
+			}
+			if i > 0 && got != hash {
+				return fmt.Errorf("hash of %s = %s, want %s as on %s", n.config.Name, got, hash, nodes[0].config.Name)
+			}
+			hash = got
+		}
+		return nil
+	})
+	if err != nil {
+		for _, n := range nodes {
+			state, _, err := n.request("state", time.Second)
+			t.Logf("applied index, hash and unfinished calls of %s = %q, %v", n.config.Name, state, err)
+		}
+		t.Fatalf("the states did not become equal within %v: %v", testkit.Timeout(timeout), err)
+	}
+	return hash
 }
 
 // checkNodeMatchesHistory checks that n has every acknowledged write, no rejected write, and nothing that was

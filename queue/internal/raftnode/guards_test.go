@@ -368,7 +368,7 @@ func startAndReadHash(t *testing.T, config processConfig) (hash, stderr string) 
 		if resp, _, err := p.request("leading", time.Second); err != nil || resp != "yes" {
 			return false
 		}
-		hash, _, err = p.request("hash", time.Second)
+		hash, _, err = p.request("hash", testkit.Deadline)
 		return err == nil
 	})
 	return hash, stderr

@@ -77,17 +77,7 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 		victim.start()
 	}
 	stopWriters()
-	testkit.Eventually(t, time.Minute, "equal states", func() bool {
-		distinctHashes := map[string]bool{}
-		for _, n := range nodes {
-			resp, _, err := n.request("hash", 20*time.Second)
-			if err != nil {
-				return false
-			}
-			distinctHashes[resp] = true
-		}
-		return len(distinctHashes) == 1
-	})
+	waitForEqualHashes(t, nodes, time.Minute)
 	t.Logf("%d rounds, %d acknowledged, longest gap %v; caught up after at most %v, snapshots restored %d",
 		rounds, len(history.acknowledgedIDs), history.longestGapBetweenAcks.Round(time.Millisecond),
 		slowestCatchUp.Round(time.Millisecond), installsObserved)
