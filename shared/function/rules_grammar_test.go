@@ -99,7 +99,7 @@ func TestValidRulesAreLiteral(t *testing.T) {
 // After any character is inserted into valid rules, either they are still valid, or they are reported and every
 // private path stays private.
 func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
-	testkit.SkipUnderRace(t)
+	testkit.SkipUnderRace(t) // CPU-heavy, and it has one goroutine
 	t.Parallel()
 	random := rand.New(rand.NewPCG(53, 1))
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }

@@ -221,7 +221,7 @@ func (s *groupSimulation) hasWaitingCalls() bool {
 }
 
 func TestGroupsExcludeAndNeverStarve(t *testing.T) {
-	testkit.SkipUnderRace(t)
+	testkit.SkipUnderRace(t) // CPU-heavy, and the simulation has one goroutine
 	t.Parallel()
 	schedules := 1000
 	if os.Getenv("SLIMFAAS_FULL") != "" {

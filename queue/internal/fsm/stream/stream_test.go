@@ -150,7 +150,7 @@ func TestRetriesDoNotBlockTheWindowUpToALimit(t *testing.T) {
 }
 
 func TestBacklogTakesLittleMemory(t *testing.T) {
-	testkit.SkipUnderRace(t)
+	testkit.SkipUnderRace(t) // CPU-heavy, and it has one goroutine
 	testkit.SkipIfShort(t)
 	const count, batchSize = 200_000, 1000
 	heapBytes := func() int64 {
