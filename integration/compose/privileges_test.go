@@ -53,14 +53,22 @@ func testOnlyDriverHasSocket(t *testing.T, s *stack) {
 		Config struct{ Labels map[string]string }
 		Mounts []struct{ Source, Destination string }
 	}
-	ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "label=com.docker.compose.project="+project))
-	if err := json.Unmarshal([]byte(s.docker(t, append([]string{"inspect"}, ids...)...)), &containers); err != nil {
-		t.Fatal(err)
-	}
+	eventually(t, "no listed clone is gone before its inspection", func() error {
+		ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "label=com.docker.compose.project="+project))
+		inspected, err := s.runCommand(nil, "docker", append([]string{"inspect"}, ids...)...)
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal([]byte(inspected), &containers)
+	})
 	socketHolders := 0
 	for _, c := range containers {
 		service := c.Config.Labels["com.docker.compose.service"]
-		status := processStatus(t, c.State.Pid)
+		status, err := processStatus(c.State.Pid)
+		isFunction := c.Config.Labels["SlimFaas/Function"] != "" // it may have gone to sleep since it was listed
+		if err != nil && !isFunction {
+			t.Fatalf("reading the process status of %s: %v", c.Name, err)
+		}
 		if strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
 			t.Errorf("%s has the capabilities %s", c.Name, status["CapPrm"])
 		}
@@ -90,18 +98,17 @@ func testOnlyDriverHasSocket(t *testing.T, s *stack) {
 	}
 }
 
-func processStatus(t *testing.T, pid int) map[string]string {
-	t.Helper()
+func processStatus(pid int) (map[string]string, error) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	status := map[string]string{}
 	for line := range strings.Lines(string(raw)) {
 		name, value, _ := strings.Cut(line, ":")
 		status[name] = strings.TrimSpace(value)
 	}
-	return status
+	return status, nil
 }
 
 // listeningAddresses returns the listening sockets in a process's network namespace, in the notation of

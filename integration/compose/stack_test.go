@@ -279,9 +279,17 @@ func waitUntilDiscovered(t *testing.T, names ...string) {
 	}
 }
 
-func (s *stack) fetchExplanationJSON(t *testing.T, function string) string {
+// fetchExplanationJSON repeats its request while the edge says that the scaler has not responded in time.
+func (s *stack) fetchExplanationJSON(t *testing.T, function string) (text string) {
 	t.Helper()
-	status, text, _ := sendIgnoringError(http.MethodGet, operatorURL+"/explain/"+function, "")
+	var status int
+	eventually(t, "the scaler explains "+function, func() error {
+		status, text, _ = sendIgnoringError(http.MethodGet, operatorURL+"/explain/"+function, "")
+		if status == http.StatusServiceUnavailable {
+			return errors.New(text)
+		}
+		return nil
+	})
 	if status != http.StatusOK {
 		t.Fatalf("explanation of %s = %d %s, want 200", function, status, text)
 	}
