@@ -35,6 +35,14 @@ func startOnProxyNetwork(t *testing.T, args ...string) {
 	t.Cleanup(func() { docker(t, "network", "rm", "proxy") })
 	startContainer(t, proxyContainer, append(args,
 		"--network", "proxy", "-v", engineSocket()+":/var/run/docker.sock", "-p", "30021:5000", allInOneImage)...)
+	// Some steps of a deployment, such as a hook, leave no trace for an agent that starts later.
+	eventually(t, "the agent follows the engine's events", func() error {
+		logs, err := exec.CommandContext(t.Context(), "docker", "logs", proxyContainer).CombinedOutput()
+		if err == nil && !strings.Contains(string(logs), "containers synced") {
+			return fmt.Errorf("its log is: %s", logs)
+		}
+		return err
+	})
 }
 
 // composeProject is a Compose project that is removed when the test ends.
