@@ -98,6 +98,11 @@ func stopPool(t *testing.T, spec Spec) string {
 			t.Fatal(err)
 		}
 	}
+	if spec.Argv[0] == "go" { // with an empty cache, compiling can outlast the wait below
+		if out, err := exec.CommandContext(t.Context(), "go", "build", "runtime", "syscall").CombinedOutput(); err != nil {
+			t.Fatalf("go build: %v\n%s", err, out)
+		}
+	}
 	p := startSpec(t, spec)
 	t.Cleanup(func() { p.Stop(t.Context().Done()) })
 	waitForLog(t, p.Name, "pool is set")
