@@ -71,6 +71,7 @@ var allowedImporters = map[string][]string{
 		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin", "integration/harness",
 		"integration/bench/echo", "integration/internal/tally",
 	},
+	"github.com/hashicorp/go-msgpack":  {"queue/internal/raftnode/transport"},
 	"github.com/hashicorp/raft":        {"queue/internal/raftnode/..."},
 	"github.com/hashicorp/raft-boltdb": {"queue/internal/raftnode/..."},
 	"github.com/klauspost/compress":    {"integration/stored"},

@@ -14,12 +14,12 @@ import (
 // Proxy is a TCP proxy that injects network faults on request. Its address never changes.
 type Proxy struct {
 	addr   string
-	target string
 	wg     sync.WaitGroup
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	mu       sync.Mutex // guards the fields below
+	target   string
 	listener net.Listener
 	conns    map[*connPair]struct{}
 	resumed  chan struct{} // closed unless the proxy is paused
@@ -136,6 +136,13 @@ func (p *Proxy) Resume() {
 	}
 }
 
+// SetTarget changes where new connections go. Open connections are unaffected, as when a DNS record changes.
+func (p *Proxy) SetTarget(target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.target = target
+}
+
 // SetFaults replaces the faults.
 func (p *Proxy) SetFaults(f Faults) {
 	p.mu.Lock()
@@ -157,7 +164,10 @@ func (c *connPair) reset() {
 
 // forward connects client to the target, and relays both directions until they end.
 func (p *Proxy) forward(client net.Conn) {
-	server, err := dial(p.ctx, p.target)
+	p.mu.Lock()
+	target := p.target
+	p.mu.Unlock()
+	server, err := dial(p.ctx, target)
 	if err != nil {
 		(&connPair{client: client}).reset()
 		return

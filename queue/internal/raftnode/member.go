@@ -155,8 +155,8 @@ func (a *addressResolver) suffrageOf(name string) admission.Suffrage {
 	return admission.NotMember
 }
 
-// ServerAddr implements raft.ServerAddressProvider.
-func (a *addressResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+// addressOf returns a member's host:port for Raft.
+func (a *addressResolver) addressOf(id raft.ServerID) (raft.ServerAddress, error) {
 	hasID := func(m Member) bool { return m.Name == string(id) }
 	members := a.configured // called for every heartbeat, so decode the log's members only if necessary
 	if !slices.ContainsFunc(members, hasID) {
@@ -168,8 +168,12 @@ func (a *addressResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, erro
 	return "", fmt.Errorf("node %q is not a member", id)
 }
 
-// DialAddress returns the host:port for Raft from an address that encodeAddress may have packed.
-func (a *addressResolver) DialAddress(address raft.ServerAddress) string {
+// DialAddress implements transport.MemberResolver. It uses address, which encodeAddress may have packed, only for a node
+// that is no member, as after its removal.
+func (a *addressResolver) DialAddress(id raft.ServerID, address raft.ServerAddress) string {
+	if known, err := a.addressOf(id); err == nil {
+		return string(known)
+	}
 	raftAddress, _, _ := decodeAddress(address)
 	return raftAddress
 }
@@ -182,18 +186,6 @@ func (a *addressResolver) MemberNames() []string {
 		names[i] = m.Name
 	}
 	return names
-}
-
-// ExpectedNames returns the certificate names to accept from address: the name of the member with that
-// address or, if there is none (as after a removal), any member's name.
-func (a *addressResolver) ExpectedNames(address raft.ServerAddress) []string {
-	raftAddress, _, _ := decodeAddress(address)
-	for _, m := range a.allKnown() {
-		if m.RaftAddress == raftAddress {
-			return []string{m.Name}
-		}
-	}
-	return a.MemberNames()
 }
 
 // Membership returns the newest membership that this node knows. Members that the node's own configuration lists have

@@ -48,7 +48,7 @@ type Node struct {
 	config         Config
 	log            *slog.Logger
 	raft           *raft.Raft
-	network        *raft.NetworkTransport
+	network        *transport.Network
 	diskLog        *logstore.DiskLog
 	writeStatsLog  *logstore.WriteStatsLog  // wraps checksummedLog
 	store          *statestore.Store        // the state machine's data
@@ -158,23 +158,27 @@ func Open(config Config) (_ *Node, err error) {
 
 	logger := newRaftLogger(config.Log)
 	n.addresses = &addressResolver{configured: config.Members}
+	n.peerCoordinator = newPeerCoordinator(n)
 	self, _ := config.findMember(config.Name)
 	stream, err := transport.NewStreamLayer(n.lifetime, transport.StreamOptions{
 		ListenAddress:    config.ListenAddress,
 		AdvertiseAddress: self.RaftAddress,
 		TLS:              config.TLS,
 		MemberResolver:   n.addresses,
+		CheckIdentity:    n.peerCoordinator.checkIdentity,
 	})
 	if err != nil {
 		return nil, err
 	}
-	n.network = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: n.addresses,
-		Logger:                logger,
-		Stream:                stream,
-		MaxPool:               connectionsPerPeer,
-		Timeout:               transport.IOTimeout,
-	})
+	n.network = &transport.Network{
+		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Logger:  logger,
+			Stream:  stream,
+			MaxPool: connectionsPerPeer,
+			Timeout: transport.IOTimeout,
+		}),
+		Members: n.addresses,
+	}
 	closers = append(closers, n.network.Close)
 	n.gate = &admissionGate{node: n}
 	n.snapshots.OnStateError = func(err error) { _, _ = n.repair(err) } // repair logs its errors
@@ -188,7 +192,6 @@ func Open(config Config) (_ *Node, err error) {
 	libraryConfig := raftConfig(config, logger)
 	libraryConfig.NotifyCh = leaderCh
 
-	n.peerCoordinator = newPeerCoordinator(n)
 	if err := n.checkDataDir(libraryConfig); err != nil {
 		return nil, err
 	}

@@ -153,7 +153,7 @@ func (n *Node) SkewedClocks() map[string]time.Duration { return n.compareClocks(
 func (p *peerCoordinator) exchangeStatus(
 	name string, ownStatus admission.Status,
 ) (peerStatus admission.Status, err error) {
-	address, err := p.node.addresses.ServerAddr(raft.ServerID(name))
+	address, err := p.node.addresses.addressOf(raft.ServerID(name))
 	if err != nil {
 		return peerStatus, err
 	}

@@ -80,7 +80,7 @@ func (n *Node) requestCopy(m Member, request copyRequest) copyResponse {
 		var response raft.RequestPreVoteResponse
 		err := n.network.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
 			&raft.RequestPreVoteRequest{RPCHeader: header}, &response)
-		if err == nil && response.Granted && string(response.ID) == m.Name {
+		if err == nil && response.Granted {
 			return copyResponse{peer: m.Name, exported: response.Addr}
 		}
 		if err == nil || n.lifetime.Err() != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -345,23 +344,6 @@ func (p *peerCoordinator) pollPeer(ctx context.Context, name string) {
 			return
 		}
 	}
-}
-
-// requestStatus sends ownStatus to m, which need not be a known member, and returns m's status.
-func (p *peerCoordinator) requestStatus(m Member, ownStatus admission.Status) (peerStatus admission.Status, err error) {
-	ownStatus.LeadsRecipient = p.node.leads(m.Name)
-	header := p.node.gate.rpcHeader()
-	header.Addr, _ = json.Marshal(ownStatus) // cannot fail with these fields
-	var response raft.RequestPreVoteResponse
-	err = p.node.transport.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
-		&raft.RequestPreVoteRequest{RPCHeader: header}, &response)
-	if err != nil {
-		return peerStatus, err // the library adds context
-	}
-	if err := json.Unmarshal(response.Addr, &peerStatus); err != nil {
-		return peerStatus, fmt.Errorf("decoding the status response: %w", err)
-	}
-	return peerStatus, nil
 }
 
 func (p *peerCoordinator) pollPeerOnce(name string) error {

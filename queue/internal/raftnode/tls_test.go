@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -105,8 +104,7 @@ func clientWithoutVerification(f *tlsconf.Files) *tls.Config {
 	return c
 }
 
-// The server has the certificate of queue-1. Dialing it must succeed if the member list gives its address to
-// queue-1, and fail if it gives the address to queue-2.
+// The server has the certificate of queue-1. Dialing it must succeed for queue-1, and fail for queue-2.
 func TestDialVerifiesMemberName(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
@@ -128,18 +126,17 @@ func TestDialVerifiesMemberName(t *testing.T) {
 		}
 	}()
 	for name, wantOK := range map[string]bool{"queue-1": true, "queue-2": false} {
-		members := []Member{{Name: "queue-0"}, {Name: "queue-1"}, {Name: "queue-2"}}
-		members[slices.IndexFunc(members, func(m Member) bool { return m.Name == name })].RaftAddress = l.Addr().String()
 		s, err := transport.NewStreamLayer(t.Context(), transport.StreamOptions{
 			ListenAddress:  "127.0.0.1:0",
 			TLS:            ownCert,
-			MemberResolver: &addressResolver{configured: members},
+			MemberResolver: &addressResolver{},
+			CheckIdentity:  func(transport.NewConn) error { return nil },
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = s.Close() })
-		conn, err := s.Dial(raft.ServerAddress(l.Addr().String()), testkit.Deadline)
+		conn, err := s.Dial(raft.ServerAddress(name+"@"+l.Addr().String()), testkit.Deadline)
 		if (err == nil) != wantOK {
 			t.Errorf("Dial() to the address of %s: error = %v, want success: %t", name, err, wantOK)
 		}

@@ -96,7 +96,7 @@ func (n *Node) handOver(ctx context.Context, successor string, term uint64) erro
 	}
 	defer n.batcher.isPaused.Store(false)
 	id := raft.ServerID(successor)
-	address, err := n.addresses.ServerAddr(id)
+	address, err := n.addresses.addressOf(id)
 	if err != nil {
 		return err
 	}

@@ -1,9 +1,10 @@
 // Package transport carries Raft messages between queue nodes. StreamLayer provides the TCP and TLS
-// connections, and GuardedTransport wraps the library's NetworkTransport.
+// connections, and Network and GuardedTransport wrap the library's NetworkTransport.
 //
-// GuardedTransport works around the following behaviour of hashicorp/raft. Review each item when upgrading
+// The package works around the following behaviour of hashicorp/raft. Review each item when upgrading
 // the library:
 //
+//   - A response counts for the member whose address was dialed, whichever node has sent it. See Network and NewConn.
 //   - Any node may vote, and a leader keeps sending heartbeats while its disk is stalled. See Gate.
 //   - Heartbeats are handled concurrently with the main loop, even if they depose a leader. See SetHeartbeatHandler.
 //   - Replication to an unreachable follower backs off for up to 10 s. See GuardedTransport.AppendEntries.

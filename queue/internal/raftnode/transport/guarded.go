@@ -40,7 +40,7 @@ type Gate interface {
 // that this node must not send or receive. The library lets any node vote, even one that has lost its data,
 // and keeps sending heartbeats while its disk is stalled (ADR 15).
 type GuardedTransport struct {
-	*raft.NetworkTransport
+	*Network
 	// LogStore supplies further entries to add to outgoing AppendEntries requests, so that a lagging follower
 	// catches up faster. Set it before Raft starts.
 	LogStore raft.LogStore
@@ -79,15 +79,15 @@ type Options struct {
 
 // NewGuardedTransport wraps network. lifetime must be canceled when the node stops. The caller must run
 // ForwardIncoming.
-func NewGuardedTransport(lifetime context.Context, network *raft.NetworkTransport, options Options) *GuardedTransport {
+func NewGuardedTransport(lifetime context.Context, network *Network, options Options) *GuardedTransport {
 	return &GuardedTransport{
-		NetworkTransport: network,
-		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatDelayed: notify.NewSignal()},
-		lifetime:         lifetime,
-		gate:             options.Gate,
-		raft:             options.Raft,
-		electionTimeout:  options.ElectionTimeout,
-		incoming:         make(chan raft.RPC),
+		Network:         network,
+		Pacer:           Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatDelayed: notify.NewSignal()},
+		lifetime:        lifetime,
+		gate:            options.Gate,
+		raft:            options.Raft,
+		electionTimeout: options.ElectionTimeout,
+		incoming:        make(chan raft.RPC),
 	}
 }
 
@@ -98,7 +98,7 @@ func (g *GuardedTransport) Consumer() <-chan raft.RPC { return g.incoming }
 func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 	for {
 		select {
-		case rpc := <-g.NetworkTransport.Consumer():
+		case rpc := <-g.Network.Consumer():
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 {
 				rpc.Respond(g.gate.HandleStatusRequest(req), nil)
 				continue
@@ -127,7 +127,7 @@ func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 // the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
 // entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
 func (g *GuardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	g.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+	g.Network.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
 			rpc.Respond(response, err)
 			return
@@ -163,7 +163,7 @@ func (g *GuardedTransport) RequestVote(
 		return err
 	}
 	return g.send(id, address, req.Term, func() error {
-		return g.NetworkTransport.RequestVote(id, address, req, resp)
+		return g.Network.RequestVote(id, address, req, resp)
 	})
 }
 
@@ -175,7 +175,7 @@ func (g *GuardedTransport) RequestPreVote(
 		return err
 	}
 	return g.send(id, address, req.Term, func() error {
-		return g.NetworkTransport.RequestPreVote(id, address, req, resp)
+		return g.Network.RequestPreVote(id, address, req, resp)
 	})
 }
 
@@ -195,7 +195,7 @@ func (g *GuardedTransport) AppendEntries(
 		var sentAt time.Time
 		err := g.send(id, address, req.Term, func() error {
 			sentAt = time.Now()
-			return g.NetworkTransport.AppendEntries(id, address, req, resp)
+			return g.Network.AppendEntries(id, address, req, resp)
 		})
 		if err == nil {
 			g.Confirmations.Record(string(id), sentAt, req.Term, resp.Term)
@@ -255,6 +255,6 @@ func (g *GuardedTransport) InstallSnapshot(
 ) error {
 	g.handshakes.set(id, req.Term, false) // the recipient cannot tell from a snapshot whether it contains its entries
 	return g.send(id, address, req.Term, func() error {
-		return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
+		return g.Network.InstallSnapshot(id, address, req, resp, data)
 	})
 }

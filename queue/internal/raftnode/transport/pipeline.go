@@ -15,7 +15,7 @@ func (g *GuardedTransport) AppendEntriesPipeline(
 	if err := g.gate.CheckOutgoing(id); err != nil {
 		return nil, err
 	}
-	p, err := g.NetworkTransport.AppendEntriesPipeline(id, address)
+	p, err := g.Network.AppendEntriesPipeline(id, address)
 	if err != nil {
 		return nil, err
 	}

@@ -21,13 +21,12 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// plainAddresses makes the stream layer dial each Raft address as a simple host:port.
 		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &StreamLayer{
 				Listener:       l,
 				advertisedAddr: advertisedAddr(l.Addr().String()),
 				lifetime:       t.Context(),
-				members:        plainAddresses{},
+				checkIdentity:  func(NewConn) error { return nil },
 			},
 			MaxPool: 1,
 			Timeout: time.Hour,

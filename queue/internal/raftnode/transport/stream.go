@@ -31,8 +31,8 @@ type StreamLayer struct {
 	// lifetime cancels dials when the node stops; raft.StreamLayer.Dial takes no context.
 	lifetime context.Context
 	// tls is nil without encryption.
-	tls     *tlsconf.Files
-	members MemberResolver
+	tls           *tlsconf.Files
+	checkIdentity func(NewConn) error
 
 	serverTLS        *tls.Config
 	activeHandshakes atomic.Int32
@@ -46,15 +46,13 @@ type advertisedAddr string
 func (advertisedAddr) Network() string  { return "tcp" }
 func (a advertisedAddr) String() string { return string(a) }
 
-// MemberResolver tells a StreamLayer where the cluster's members are and which certificate names they have. Its methods
-// must be safe for concurrent use.
+// MemberResolver says where the cluster's members are and which certificate names they have. Its methods must be safe
+// for concurrent use.
 type MemberResolver interface {
-	// DialAddress returns the host:port to dial for an address in Raft's configuration.
-	DialAddress(address raft.ServerAddress) string
+	// DialAddress returns the host:port to dial for a node, which has the given address in Raft's configuration.
+	DialAddress(id raft.ServerID, address raft.ServerAddress) string
 	// MemberNames returns the certificate names to accept on incoming connections.
 	MemberNames() []string
-	// ExpectedNames returns the certificate names to accept when dialing address.
-	ExpectedNames(address raft.ServerAddress) []string
 }
 
 // StreamOptions configures a StreamLayer.
@@ -63,6 +61,8 @@ type StreamOptions struct {
 	AdvertiseAddress string         // host:port that other nodes dial
 	TLS              *tlsconf.Files // nil disables TLS
 	MemberResolver   MemberResolver
+	// CheckIdentity returns an error unless a connection has reached the node for which it is meant.
+	CheckIdentity func(NewConn) error
 }
 
 // NewStreamLayer starts listening. Canceling lifetime aborts dials and reads, and closes outgoing connections.
@@ -76,10 +76,10 @@ func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLay
 		advertisedAddr: advertisedAddr(options.AdvertiseAddress),
 		lifetime:       lifetime,
 		tls:            options.TLS,
-		members:        options.MemberResolver,
+		checkIdentity:  options.CheckIdentity,
 	}
 	if s.tls != nil {
-		s.serverTLS = s.tls.Server(s.members.MemberNames)
+		s.serverTLS = s.tls.Server(options.MemberResolver.MemberNames)
 	}
 	return s, nil
 }
@@ -110,27 +110,41 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial resolves the host name each time, because restarted pods get new addresses. With TLS, the peer must
-// prove that it is the member with that address.
-func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+// Dial connects to a target of Network. It resolves the host name each time, because restarted pods get new addresses.
+// Reaching another node is a dial error like any other, so that the caller retries as if the member were down.
+func (s *StreamLayer) Dial(target raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.lifetime, timeout)
 	defer cancel()
-	host := s.members.DialAddress(address)
-	tcpConn, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
+	name, address := splitTarget(target)
+	tcpConn, err := (&socket.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err // hashicorp/raft adds context
 	}
 	c := &outgoingConn{Conn: tcpConn, cancelCloseOnStop: context.AfterFunc(s.lifetime, func() { _ = tcpConn.Close() })}
-	if s.tls == nil {
-		return c, nil
-	}
-	tlsConn := tls.Client(tcpConn, s.tls.Client(func() []string { return s.members.ExpectedNames(address) }))
-	if err := tlsConn.HandshakeContext(ctx); err != nil {
+	if err := s.handshake(ctx, c, name, address); err != nil {
 		_ = c.Close()
-		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: tcpConn.RemoteAddr(), Err: err}
 	}
-	c.Conn = tlsConn
 	return c, nil
+}
+
+// handshake adds TLS to c if the node has certificates, and checks that c has reached the named node.
+func (s *StreamLayer) handshake(ctx context.Context, c *outgoingConn, name, address string) error {
+	deadline, _ := ctx.Deadline()
+	if err := c.SetDeadline(deadline); err != nil {
+		return err
+	}
+	if s.tls != nil {
+		tlsConn := tls.Client(c.Conn, s.tls.Client(tlsconf.Names(name)))
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
+			return fmt.Errorf("TLS with %s: %w", address, err)
+		}
+		c.Conn = tlsConn
+	}
+	if err := s.checkIdentity(NewConn{Name: name, Address: address, conn: c}); err != nil {
+		return err
+	}
+	return c.SetDeadline(time.Time{})
 }
 
 // outgoingConn is a connection that is closed when the node stops. Raft waits for its RPCs at shutdown, and
