@@ -46,6 +46,7 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 		}
 		if callerRole == "" || !strings.EqualFold(scheme, "Bearer") {
 			w.Header().Set("WWW-Authenticate", "Bearer")
+			w.Header().Set("Connection", "close") // a stale address may have led the caller to another installation
 			problem.Write(w, problem.Problem{
 				Type:   problem.TypeForbidden,
 				Status: http.StatusUnauthorized,

@@ -166,7 +166,7 @@ func (a *App) registerCallbacks(hostService *hosts.Service, scheduleService *sch
 func (a *App) listenAPI(ctx context.Context, admin *rpc.Admin, linkTLS linkTLSConfigs) error {
 	a.apiServer = serve.New(serve.Options{
 		Name:       "api",
-		Handler:    a.rpcServer.Handler(admin),
+		Handler:    a.closeIfMisdirected(a.rpcServer.Handler(admin)),
 		Log:        a.log,
 		MaxStreams: maxStreamsPerClient,
 		TLS:        linkTLS.api,
