@@ -277,6 +277,9 @@ func (a *App) Run(ctx context.Context) error {
 		backgroundTasks.start(a.backlog.Run)
 	}
 	backgroundTasks.start(func(ctx context.Context) error { socket.WatchAllPeers(ctx, a.log); return nil })
+	if len(a.config.Members) > 1 && !socket.IsSimulated() {
+		backgroundTasks.start(a.redialMissingRoutes)
+	}
 	if a.tlsFiles != nil {
 		backgroundTasks.start(a.tlsFiles.Run)
 	}

@@ -59,12 +59,14 @@ type Config struct {
 	ClientTLS, RoutesTLS *tls.Config
 	Log                  *slog.Logger
 
-	handshakeTimeout time.Duration // replaces the constant in tests
+	handshakeTimeout time.Duration  // replaces the constant in tests
+	redialCounts     map[string]int // by peer; see Redial
 }
 
 // Server is a running node of the bus.
 type Server struct {
-	nats *server.Server
+	nats   *server.Server
+	config Config
 }
 
 // Start starts the server and waits up to 10 seconds until it accepts clients. Connections to peers are made
@@ -90,7 +92,8 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 				c.ClientAddress, c.RoutesAddress)
 		}
 	}
-	return &Server{nats: s}, nil
+	c.redialCounts = map[string]int{}
+	return &Server{nats: s, config: c}, nil
 }
 
 func (c Config) serverOptions() (*server.Options, error) {
@@ -164,9 +167,10 @@ func (c Config) serverOptions() (*server.Options, error) {
 	}
 	for _, peer := range c.Peers {
 		options.Routes = append(options.Routes, &url.URL{
-			Scheme: "nats-route",
-			Host:   peer,
-			User:   url.UserPassword(routesUser, c.RoutesPassword),
+			Scheme:   "nats-route",
+			Host:     peer,
+			User:     url.UserPassword(routesUser, c.RoutesPassword),
+			Fragment: strconv.Itoa(c.redialCounts[peer]),
 		})
 	}
 	return options, nil
@@ -215,6 +219,22 @@ func (s *Server) ConnectedPeerNames() []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// Redial makes the server connect to one of Config.Peers anew. It is not safe for concurrent use.
+//
+// nats-server gives up a route for good once its address has led to the server itself, or to a peer that is already
+// connected. It starts again only for a URL that is new, so Redial changes a part of the URL that has no meaning.
+func (s *Server) Redial(peer string) error {
+	s.config.redialCounts[peer]++
+	options, err := s.config.serverOptions()
+	if err == nil {
+		err = s.nats.ReloadOptions(options)
+	}
+	if err != nil {
+		return fmt.Errorf("redialing the bus at %s: %w", peer, err)
+	}
+	return nil
 }
 
 // ClientCount returns the number of open client connections.

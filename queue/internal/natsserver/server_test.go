@@ -1,6 +1,7 @@
 package natsserver
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"slices"
@@ -59,7 +60,7 @@ func (keys keyring) connect(t *testing.T, url string, r Role, extra ...nats.Opti
 
 func startServer(t *testing.T, c Config) *Server {
 	t.Helper()
-	c.Log = slog.New(slog.DiscardHandler)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.ClientAddress = "127.0.0.1:0"
 	c.handshakeTimeout = testkit.Deadline
 	s, err := Start(t.Context(), c)

@@ -1,0 +1,46 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	routeCheckInterval = time.Second
+	// routeRedialDelay is longer than the bus takes to connect by itself, and than idle nodes go without contact.
+	routeRedialDelay = 3 * time.Second
+)
+
+// redialMissingRoutes reconnects the bus to each member that stays in contact through Raft, but has no route. Two nodes
+// that have swapped their addresses would otherwise never get one.
+func (a *App) redialMissingRoutes(ctx context.Context) error {
+	ticker := notify.NewTicker(routeCheckInterval)
+	defer ticker.Stop()
+	missingSince := map[string]time.Time{}
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return nil
+		}
+		connected := a.busServer.ConnectedPeerNames()
+		for _, m := range a.config.Members {
+			silence := a.node.TimeSinceContact(m.Name) // 0 for this node and for a removed one
+			isInContact := silence > 0 && silence < routeRedialDelay
+			switch since, wasMissing := missingSince[m.Name]; {
+			case !isInContact, slices.Contains(connected, m.Name), a.draining.Load():
+				delete(missingSince, m.Name)
+			case !wasMissing:
+				missingSince[m.Name] = time.Now()
+			case time.Since(since) >= routeRedialDelay:
+				missingSince[m.Name] = time.Now()
+				if err := a.busServer.Redial(m.RoutesAddress); err != nil {
+					a.log.Warn("failed to reconnect the bus", "peer", m.Name, "err", err)
+				}
+			}
+		}
+	}
+}
