@@ -5601,6 +5601,7 @@ type ProcessStatus struct {
 	UsesRbac           bool                   `protobuf:"varint,9,opt,name=uses_rbac,json=usesRbac,proto3" json:"uses_rbac,omitempty"`                                                                                       // the scaler runs on Kubernetes
 	Wakers             []*Client              `protobuf:"bytes,10,rep,name=wakers,proto3" json:"wakers,omitempty"`                                                                                                           // edges only: who last woke each function in a wake loop
 	StateHashes        map[uint64]uint64      `protobuf:"bytes,85,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // queue nodes only: of their recent states, by log index
+	OtherHistories     []string               `protobuf:"bytes,11,rep,name=other_histories,json=otherHistories,proto3" json:"other_histories,omitempty"`                                                                     // queue nodes only: the members whose logs conflict with its own
 	Notes              []*StatusNote          `protobuf:"bytes,89,rep,name=notes,proto3" json:"notes,omitempty"`                                                                                                             // only the leading scaler
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -5723,6 +5724,13 @@ func (x *ProcessStatus) GetWakers() []*Client {
 func (x *ProcessStatus) GetStateHashes() map[uint64]uint64 {
 	if x != nil {
 		return x.StateHashes
+	}
+	return nil
+}
+
+func (x *ProcessStatus) GetOtherHistories() []string {
+	if x != nil {
+		return x.OtherHistories
 	}
 	return nil
 }
@@ -12159,7 +12167,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\x99\x06\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xc2\x06\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -12174,7 +12182,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tuses_rbac\x18\t \x01(\bR\busesRbac\x12+\n" +
 	"\x06wakers\x18\n" +
 	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\x12N\n" +
-	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x12-\n" +
+	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x12'\n" +
+	"\x0fother_histories\x18\v \x03(\tR\x0eotherHistories\x12-\n" +
 	"\x05notes\x18Y \x03(\v2\x17.slimfaas.v1.StatusNoteR\x05notes\x1a>\n" +
 	"\x10StateHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +

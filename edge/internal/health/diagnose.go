@@ -129,9 +129,12 @@ func Diagnose(in *Installation, now time.Time) []Check {
 		if in.IssuesUnknown && check.kinds != nil {
 			result.Unchecked = append(result.Unchecked, "The edge's health check did not finish in time.")
 		}
-		found := slices.DeleteFunc(slices.Clone(in.Issues), func(issue Issue) bool {
-			return !slices.Contains(check.kinds, issue.Kind)
-		})
+		var found []Issue
+		for _, issue := range in.Issues {
+			if slices.Contains(check.kinds, issue.Kind) {
+				found = append(found, refineNoLeaderRemedy(in, issue))
+			}
+		}
 		result.Issues = append(found, result.Issues...)
 		results = append(results, result)
 	}
@@ -192,22 +195,16 @@ func (in *Installation) reporting(programs ...Program) (processes []Process, unc
 }
 
 func checkQueue(in *Installation, _ time.Time) Check {
-	responding, total := 0, 0
-	for _, p := range in.Processes {
-		if p.Program != QueueNode {
-			continue
-		}
-		total++
-		if p.Status != nil || p.IsOlder {
-			responding++
-		}
-	}
+	running, silent := in.queueNodes()
+	responding, total := len(running), len(running)+len(silent)
 	check := Check{Summary: fmt.Sprintf("%d/%d nodes up, leader %s", responding, total, cmp.Or(in.QueueLeader, "unknown"))}
 	// The edge's own view may be more recent than that of Find, or show a fault between it and a node.
 	if (responding < total || in.QueueLeader == "") && !in.hasIssue(NodeDown) && !in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The edge could not reach every queue node, or an election is in progress."}
 	}
-	check.Issues = findStateMismatch(in)
+	if check.Issues = findHistoryMismatch(in); len(check.Issues) == 0 { // different histories also have different states
+		check.Issues = findStateMismatch(in)
+	}
 	for _, name := range in.NonVoters {
 		check.Notes = append(check.Notes, Issue{
 			Kind:     NonVoter,

@@ -34,7 +34,7 @@ func findStateMismatch(in *Installation) []Issue {
 		Severity: Critical,
 		Text:     fmt.Sprintf("The queue's state differs between %s.", joinNames(involved)),
 		Reason:   "The state hashes differ at the same log entry, so calls and data depend on which node leads.",
-		Remedy: "No majority agrees. Start and upgrade all nodes, and check again. If that changes nothing, " +
+		Remedy: "No majority agrees. Check again once all nodes run the same version. If that changes nothing, " +
 			"back up the node whose data you want, and restore that backup on all (docs/operations/queue.md).",
 	}
 	if len(outvoted) > 0 {

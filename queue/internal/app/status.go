@@ -16,5 +16,6 @@ func (a *App) processStatus() *wire.ProcessStatus {
 		Rejecting:     usage.Level >= disk.LevelRejectCalls,
 	}
 	status.StateHashes = a.node.StateHashes()
+	status.OtherHistories = a.node.OtherHistories()
 	return status
 }

@@ -164,6 +164,19 @@ func (p *peerCoordinator) compareHistories(name string, peerStatus admission.Sta
 	return differ
 }
 
+// OtherHistories returns the names of the members whose history is known to differ from this node's.
+func (n *Node) OtherHistories() (names []string) {
+	n.peerCoordinator.withAdmission(func(adm *admission.Node) {
+		for name, peer := range adm.Peers {
+			if peer.HasOtherHistory {
+				names = append(names, name)
+			}
+		}
+	})
+	slices.Sort(names)
+	return names
+}
+
 // Handshake implements transport.Gate.
 func (g *admissionGate) Handshake(to raft.ServerID, address raft.ServerAddress) error {
 	if g.isolated.Load() {
