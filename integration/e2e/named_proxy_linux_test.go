@@ -42,7 +42,8 @@ func TestProxyTrustedByName(t *testing.T) {
 	if !testnet.Isolate(t, oldProxyIP, newProxyIP, visitorIP) {
 		return
 	}
-	dns := testnet.StartDNS(t, "traefik.test.")
+	const proxyName = "traefik.test."
+	dns := testnet.StartDNS(t)
 	c := startHTTPSOnlyApplication(t)
 	_, edgePort, _ := net.SplitHostPort(strings.TrimPrefix(c.URL(0), "http://"))
 	oldURL, oldPID := startTraefikAt(t, oldProxyIP, edgePort)
@@ -58,7 +59,7 @@ func TestProxyTrustedByName(t *testing.T) {
 	await(time.Minute, visitor, newURL+"open/", redirected)
 	await(dnsChangeLimit, visitor, newURL+"closed/", "404 ")
 
-	dns.SetAddress(oldProxyIP)
+	dns.SetAddress(proxyName, oldProxyIP)
 	await(dnsChangeLimit, visitor, oldURL+"open/", seenAsVisitor)
 	// This client on the old proxy's address keeps its connection, on which the edge has cached its identity.
 	successor := newVisitor(oldProxyIP)
@@ -68,7 +69,7 @@ func TestProxyTrustedByName(t *testing.T) {
 	load := startVisitorLoad(t, oldURL+"open/")
 	load.awaitRequests(t)
 	load.mayRedirect.Store(true)
-	dns.SetAddress(newProxyIP)
+	dns.SetAddress(proxyName, newProxyIP)
 	changedAt := time.Now()
 	load.url.Store(newURL + "open/")
 	await(dnsChangeLimit, visitor, newURL+"open/", seenAsVisitor)
@@ -96,7 +97,7 @@ func TestProxyTrustedByName(t *testing.T) {
 	load.stop()
 	t.Logf("the change in DNS took effect after %s; %d requests", elapsed, load.completed.Load())
 
-	dns.SetAddress("")
+	dns.SetAddress(proxyName, "")
 	await(dnsChangeLimit, visitor, newURL+"open/", redirected)
 }
 

@@ -16,7 +16,12 @@ import (
 // QueueNodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
 func QueueNodeMetric(t testing.TB, c *cluster.Cluster, node, series string) float64 {
 	t.Helper()
-	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
+	return MetricAt(fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["admin"]), series)
+}
+
+// MetricAt is like QueueNodeMetric for the program with the given admin address.
+func MetricAt(address, series string) float64 {
+	res, err := cluster.Client.Get("http://" + address + "/metrics")
 	if err != nil {
 		return -1
 	}

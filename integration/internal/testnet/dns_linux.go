@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -12,15 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DNS is a DNS server for one name.
+// DNS is a DNS server. Its names have a final dot, and do not exist until they are given an address.
 type DNS struct {
-	name    string
-	address atomic.Pointer[string] // nil while the server is silent
+	addresses sync.Map // by name
+	isSilent  atomic.Bool
 }
 
-// StartDNS makes a new server the resolver of an isolated test and its child processes. name has a final dot, and
-// does not exist until it is given an address.
-func StartDNS(t *testing.T, name string) *DNS {
+// StartDNS makes a new server the resolver of an isolated test and its child processes.
+func StartDNS(t *testing.T) *DNS {
 	t.Helper()
 	if os.Getenv(isolatedEnv) == "" {
 		t.Fatal("StartDNS would replace this machine's resolver; call Isolate first")
@@ -32,17 +32,19 @@ func StartDNS(t *testing.T, name string) *DNS {
 	check(t, os.WriteFile(config, []byte("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n"), 0o600))
 	check(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	check(t, unix.Mount(config, "/etc/resolv.conf", "", unix.MS_BIND, ""))
-	d := &DNS{name: name}
-	d.SetAddress("")
+	d := &DNS{}
 	go d.serve(conn)
 	return d
 }
 
-// SetAddress gives the name an IPv4 address. An empty one removes the name.
-func (d *DNS) SetAddress(address string) { d.address.Store(&address) }
+// SetAddress gives a name an IPv4 address. An empty one removes the name.
+func (d *DNS) SetAddress(name, address string) {
+	d.addresses.Store(name, address)
+	d.isSilent.Store(false)
+}
 
 // Silence drops all queries until the next SetAddress.
-func (d *DNS) Silence() { d.address.Store(nil) }
+func (d *DNS) Silence() { d.isSilent.Store(true) }
 
 func (d *DNS) serve(conn net.PacketConn) {
 	for packet := make([]byte, 1500); ; {
@@ -51,19 +53,19 @@ func (d *DNS) serve(conn net.PacketConn) {
 			return
 		}
 		var message dnsmessage.Message
-		address := d.address.Load()
-		if address == nil || message.Unpack(packet[:n]) != nil || len(message.Questions) != 1 {
+		if d.isSilent.Load() || message.Unpack(packet[:n]) != nil || len(message.Questions) != 1 {
 			continue
 		}
 		message.Response = true
 		message.Authoritative = true
-		switch question := message.Questions[0]; {
-		case *address == "" || question.Name.String() != d.name:
+		question := message.Questions[0]
+		switch address, _ := d.addresses.LoadOrStore(question.Name.String(), ""); {
+		case address == "":
 			message.RCode = dnsmessage.RCodeNameError
 		case question.Type == dnsmessage.TypeA:
 			message.Answers = []dnsmessage.Resource{{
 				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: question.Class, TTL: 600}, // as Docker's
-				Body:   &dnsmessage.AResource{A: netip.MustParseAddr(*address).As4()},
+				Body:   &dnsmessage.AResource{A: netip.MustParseAddr(address.(string)).As4()},
 			}}
 		}
 		if response, err := message.Pack(); err == nil {
