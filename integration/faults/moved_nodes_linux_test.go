@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -77,6 +78,14 @@ func testNodeMove(t *testing.T, s *namedStack, move nodeMove) {
 			s.startNode(node, place)
 		}
 	}
+	if move.places != [3]int{0, 1, 2} {
+		s.await("a node logs the wrong address", func() error {
+			if !strings.Contains(s.logs(), "member counts as down until its address is right") {
+				return harness.ErrConditionNotMet
+			}
+			return nil
+		})
+	}
 	harness.Sleep(staleNamesTime)
 
 	s.updateNames()
@@ -89,7 +98,9 @@ func testNodeMove(t *testing.T, s *namedStack, move nodeMove) {
 	for _, key := range stopWrites() {
 		s.await("an acknowledged value is there", func() error { return s.requestValue(http.MethodGet, key) })
 	}
-	s.checkLogsLack("different histor")
+	if strings.Contains(s.logs(), "different histor") {
+		t.Error("a node logs different histories, want one history")
+	}
 }
 
 // restartInTurn moves one node at a time. If each one's address is still taken, one of them moves twice.

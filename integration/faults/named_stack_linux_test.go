@@ -64,7 +64,9 @@ func startNamedStack(t *testing.T, dns *testnet.DNS, number int) *namedStack {
 
 func (s *namedStack) ip(place int) string { return fmt.Sprintf("127.77.%d.%d", s.number, 10+place) }
 
-func (s *namedStack) host(node int) string { return fmt.Sprintf("queue-%d.stack%d.test", node, s.number) }
+func (s *namedStack) host(node int) string {
+	return fmt.Sprintf("queue-%d.stack%d.test", node, s.number)
+}
 
 // listNodes repeats a pattern for each node, with its NAME and HOST.
 func (s *namedStack) listNodes(pattern string) string {
@@ -215,11 +217,4 @@ func (s *namedStack) logs() string {
 		fmt.Fprintf(&all, "%s:\n%s\n", filepath.Base(file), text)
 	}
 	return all.String()
-}
-
-func (s *namedStack) checkLogsLack(text string) {
-	s.t.Helper()
-	if strings.Contains(s.logs(), text) {
-		s.t.Errorf("a log contains %q, want none that does", text)
-	}
 }

@@ -168,8 +168,8 @@ func (a *addressResolver) addressOf(id raft.ServerID) (raft.ServerAddress, error
 	return "", fmt.Errorf("node %q is not a member", id)
 }
 
-// DialAddress implements transport.MemberResolver. It uses address, which encodeAddress may have packed, only for a node
-// that is no member, as after its removal.
+// DialAddress implements transport.MemberResolver. It uses address, which encodeAddress may have packed, only for a
+// node that is no member, as after its removal.
 func (a *addressResolver) DialAddress(id raft.ServerID, address raft.ServerAddress) string {
 	if known, err := a.addressOf(id); err == nil {
 		return string(known)

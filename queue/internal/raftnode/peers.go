@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -330,8 +331,15 @@ func (p *peerCoordinator) queryRejectedLeader() (retry bool) {
 
 // pollPeer polls one peer's status until ctx is done.
 func (p *peerCoordinator) pollPeer(ctx context.Context, name string) {
-	for {
-		if err := p.pollPeerOnce(name); err != nil && ctx.Err() == nil {
+	for hasWarned := false; ; {
+		switch err := p.pollPeerOnce(name); {
+		case err == nil, ctx.Err() != nil:
+			hasWarned = false
+		case errors.Is(err, errWrongNode) && !hasWarned:
+			hasWarned = true
+			p.node.log.Warn("member counts as down until its address is right; if this lasts, check DNS, QUEUE_MEMBERS "+
+				"and the data directories", "peer", name, "err", err)
+		default:
 			p.node.log.Debug("status request failed", "peer", name, "err", err)
 		}
 		delay := time.Until(notify.AlignedDeadline(statusInterval))
