@@ -84,10 +84,12 @@ func (s *stack) compose(t *testing.T, args ...string) string {
 
 func (s *stack) tryComposeWithEnv(env []string, args ...string) (string, error) {
 	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
-	env = append([]string{
-		"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032",
-	}, env...)
-	return s.runCommand(env, argv[0], append(argv[1:], args...)...)
+	return s.runCommand(append(s.composeEnv(), env...), argv[0], append(argv[1:], args...)...)
+}
+
+// composeEnv returns the variables that docker-compose.yaml needs for this installation.
+func (s *stack) composeEnv() []string {
+	return []string{"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032"}
 }
 
 // up is like `make up EDGES=2` but uses the existing images.

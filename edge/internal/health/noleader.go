@@ -35,8 +35,9 @@ func refineNoLeaderRemedy(in *Installation, issue Issue) Issue {
 	case len(findHistoryMismatch(in)) > 0:
 		issue.Remedy = "All queue nodes are running, but their histories differ. See " + lostMajorityPage + "."
 	default:
-		issue.Remedy = "All queue nodes are running. Check that their names resolve to their current addresses, and that " +
-			"they reach each other on port 3262. Run " + showLogs + " for details."
+		issue.Remedy = fmt.Sprintf("All queue nodes are running, so run %s for the cause. Check that their names resolve "+
+			"to their current addresses, and that they reach each other's Raft port. If most nodes have lost their data, "+
+			"see %s.", showLogs, lostMajorityPage)
 	}
 	return issue
 }

@@ -29,13 +29,13 @@ func TestDoctorAdvisesStartingOnlyQueueNodesThatAreSilent(t *testing.T) {
 		},
 		"all nodes run": {
 			nodes:    []Process{running("queue-0"), running("queue-1"), {Program: QueueNode, Name: "queue-2", IsOlder: true}},
-			want:     []string{"All queue nodes are running", "3262"},
+			want:     []string{"All queue nodes are running", "Raft port", lostMajorityPage},
 			unwanted: []string{"Start", "histories"},
 		},
 		"all nodes run with different histories": {
 			nodes:    []Process{running("queue-0", "queue-1", "queue-2"), running("queue-1", "queue-2"), running("queue-2")},
 			want:     []string{"queue-0, queue-1 and queue-2 have different histories", lostMajorityPage},
-			unwanted: []string{"Start", "3262"},
+			unwanted: []string{"Start", "Raft port"},
 		},
 		"a node that could decide between two histories is down": {
 			nodes: []Process{running("queue-0", "queue-1"), running("queue-1", "queue-0"), silent("queue-2")},

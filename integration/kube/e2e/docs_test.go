@@ -483,6 +483,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	operationsPage := openDocPage(t, "docs/operations/queue.md", "## On Kubernetes\n", "\n## ")
 	_, recovery, _ := strings.Cut(readRepoFile(t, "docs/operations/queue-recovery.md"),
 		"### Replace a volume on Kubernetes\n")
+	recovery, _, _ = strings.Cut(recovery, "\n## ")
 	operationsPage.addBlocks(recovery)
 	operationsPage.placeholders = strings.NewReplacer("<installation id>",
 		strings.Fields(operationsPage.runCommand(t, queueStatusCommand))[1])
@@ -521,6 +522,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	})
 	applyOverlay(3)
 	p.runBlock(t, "delete pvc")
+	p.waitForOutput(t, queueStatusCommand, "leader") // the node that restarted last may still be catching up
 	if out := p.runCommand(t, queueStatusCommand); strings.Contains(out, "slimfaas-queue-4") {
 		t.Errorf("still a member: %s", out)
 	}

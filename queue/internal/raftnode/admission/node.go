@@ -374,7 +374,8 @@ func RejoinAdvice(cluster string) string {
 		cluster = "<installation ID from GET /cluster>"
 	}
 	return "To move the directory's contents aside and copy the data from the other nodes, run `queue rejoin " +
-		cluster + "` on this node, or start it with a new, empty data directory and QUEUE_REJOIN set to that ID " +
+		cluster + "` on this node, or start it with a new, empty data directory and QUEUE_REJOIN set to that ID. " +
+		"That needs a leader: if most nodes have lost their data, restore a backup or a survivor instead " +
 		"(docs/operations/queue-recovery.md)"
 }
 
