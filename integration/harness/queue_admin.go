@@ -39,13 +39,7 @@ type addedNode struct {
 // NewQueueAdmin returns a QueueAdmin for c. The nodes that it starts are stopped when the test ends.
 func NewQueueAdmin(t *testing.T, c *cluster.Cluster) *QueueAdmin {
 	admin := &QueueAdmin{t: t, c: c, AddedNodes: map[string]*addedNode{}}
-	for name, ports := range c.Ports() {
-		if strings.HasPrefix(name, "queue-") {
-			admin.MemberEntries = append(admin.MemberEntries,
-				fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, ports["raft"], ports["api"], ports["routes"]))
-		}
-	}
-	slices.Sort(admin.MemberEntries)
+	admin.MemberEntries = admin.clusterEntries()
 	t.Cleanup(func() { // stop the cluster first: its nodes may need the added ones for a Raft majority
 		c.Stop(syscall.SIGTERM)
 		for name := range admin.AddedNodes {
@@ -55,13 +49,26 @@ func NewQueueAdmin(t *testing.T, c *cluster.Cluster) *QueueAdmin {
 	return admin
 }
 
+// clusterEntries returns the entries of the cluster's own nodes, which come first in MemberEntries.
+func (a *QueueAdmin) clusterEntries() (entries []string) {
+	for name, ports := range a.c.Ports() {
+		if strings.HasPrefix(name, "queue-") {
+			entries = append(entries, fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, ports["raft"], ports["api"], ports["routes"]))
+		}
+	}
+	slices.Sort(entries)
+	return entries
+}
+
 // Run runs a subcommand of bin/queue and returns its output.
 func (a *QueueAdmin) Run(args ...string) (string, error) {
 	a.t.Helper()
 	ctx, cancel := context.WithTimeout(a.t.Context(), 90*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(a.MemberEntries, ","),
+	entries := slices.Clone(a.MemberEntries)
+	copy(entries, a.clusterEntries()) // a stack that restarts beside others can get other ports
+	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(entries, ","),
 		"QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"))
 	out, err := cmd.CombinedOutput()
 	a.t.Logf("queue %s: %v\n%s", strings.Join(args, " "), err, out)
