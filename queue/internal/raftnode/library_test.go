@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -241,6 +243,10 @@ func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 		link.SetFaults(testkit.Faults{Delay: 100 * time.Millisecond})
 		leader, follower := c.nodes[0], c.start(2)
 		snapshots := countSnapshots(follower)
+		eventually(t, "the first snapshot in transit", func() bool {
+			_, err := os.Stat(filepath.Join(c.configs[2].Dir, stateDir, "incoming.db"))
+			return err == nil
+		})
 		hasCaughtUp := func() bool { return snapshots.Load() >= 2 && follower.CommitIndex()+16 >= leader.CommitIndex() }
 		for call := uint64(1); !hasCaughtUp(); call++ {
 			if call == 900 {
