@@ -18,7 +18,7 @@ import (
 // testQueueRestarts restarts all queue nodes under traffic. The engine gives out addresses in the order of the starts,
 // so the nodes often get each other's.
 func testQueueRestarts(t *testing.T, s *stack) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it restarts queue nodes, which is slow
 	nodes := []string{"queue-0", "queue-1", "queue-2"}
 	addresses := func() (list []string) {
 		for _, node := range nodes {

@@ -54,7 +54,7 @@ func (s *stack) followSteps(t *testing.T, dir, commands string) string {
 }
 
 func testDocumentedRestore(t *testing.T, s *stack) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it restarts queue nodes, which is slow
 	steps := docpage.Blocks(t, backupPage, "### With Compose", "sh")
 	backUp, restore, createContainers := steps[0], steps[1], steps[2]
 	dir := t.TempDir()
@@ -84,7 +84,7 @@ func (s *stack) loseVolumes(t *testing.T, nodes ...string) {
 }
 
 func testDocumentedRejoin(t *testing.T, s *stack) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it restarts queue nodes, which is slow
 	requestValue(t, http.MethodPost, "before the rejoin")
 	installation := strings.Fields(s.compose(t, "exec", "-T", "queue-0", "/queue", "status"))[1]
 	s.loseVolumes(t, "queue-1")
@@ -96,7 +96,7 @@ func testDocumentedRejoin(t *testing.T, s *stack) {
 }
 
 func testLostMajority(t *testing.T, s *stack) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it restarts queue nodes, which is slow
 	requestValue(t, http.MethodPost, "on the survivor")
 	s.waitUntilHealthy(t) // the survivor has caught up
 	s.loseVolumes(t, "queue-1", "queue-2")
