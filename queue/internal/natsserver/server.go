@@ -223,7 +223,7 @@ func (s *Server) ConnectedPeerNames() []string {
 
 // Redial makes the server connect to one of Config.Peers anew. It is not safe for concurrent use.
 //
-// nats-server gives up a route for good once its address has led to the server itself, or to a peer that is already
+// nats-server abandons a route permanently once its address has led to the server itself, or to a peer that is already
 // connected. It starts again only for a URL that is new, so Redial changes a part of the URL that has no meaning.
 func (s *Server) Redial(peer string) error {
 	s.config.redialCounts[peer]++
