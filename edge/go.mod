@@ -8,7 +8,7 @@ require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
 	github.com/prometheus/procfs v0.22.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270104205527-d5b012b037a5
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270104215212-4ce0b3a04e00
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.47.0
 	go.opentelemetry.io/otel/sdk v1.47.0
