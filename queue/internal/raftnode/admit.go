@@ -70,7 +70,7 @@ func (p *peerCoordinator) runAdmission(ctx context.Context) {
 // the log). Leaving Refilling (the directory was lost) or NewlyAdded (a new member) records on disk that the
 // node has caught up, and always leads to Admitted. Any other state simply changes to next.
 func (n *Node) leaveAdmissionState(current, next admission.State) error {
-	if next == admission.Admitted && n.disk.Level() < disk.LevelHaltLog {
+	if next == admission.Admitted && n.disk.Level() < disk.LevelFull {
 		// If the log is damaged from now on, only these records show that there are members to rejoin.
 		n.peerCoordinator.saveRecords()
 	}

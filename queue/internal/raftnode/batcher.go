@@ -83,8 +83,8 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	if !n.IsLeader() {
 		return nil, 0, n.notLeaderError()
 	}
-	// At LevelHaltLog, the disk is so full that the Raft log must stop growing.
-	if n.disk.Level() >= disk.LevelHaltLog {
+	// At LevelFull, the disk is so full that the Raft log must stop growing.
+	if n.disk.Level() >= disk.LevelFull {
 		return nil, 0, ErrDiskFull
 	}
 	if len(commands) == 0 {

@@ -132,7 +132,7 @@ func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
 func (n *Node) needsRewind(wallNow time.Time) bool {
 	// CommonEncoding is the newest version of the command encoding that every member can read.
 	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock &&
-		n.disk.Level() < disk.LevelHaltLog
+		n.disk.Level() < disk.LevelFull
 }
 
 // rewindStateClock sets the state's clock back to wallNow. The caller checks the state to see whether it

@@ -109,9 +109,9 @@ func classifyMessage(message any) (messageType admission.MessageType, isGated bo
 }
 
 // diskHealth reports whether a write is stalled, and whether the disk is so full that the Raft log must stop
-// growing (LevelHaltLog).
+// growing (LevelFull).
 func (g *admissionGate) diskHealth() admission.DiskHealth {
-	return admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.disk.Level() >= disk.LevelHaltLog}
+	return admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.disk.Level() >= disk.LevelFull}
 }
 
 // recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
@@ -137,7 +137,7 @@ func (g *admissionGate) CheckCampaign() error {
 	switch {
 	case !g.node.peerCoordinator.admissionState().MayVote(), g.node.hasFailed.Load():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.LevelHaltLog && len(g.node.peerCoordinator.votersWithSpace()) > 0:
+	case g.node.disk.Level() >= disk.LevelFull && len(g.node.peerCoordinator.votersWithSpace()) > 0:
 		return admission.ErrDiskFull
 	}
 	return nil

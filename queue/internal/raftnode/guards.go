@@ -130,10 +130,10 @@ func (n *Node) CallRejectionReason() string {
 // LogFullReason returns the reason why the log accepts no entries at all, or "" if it can grow. The log stops when
 // this node's disk is full, or when no majority of nodes has space.
 func (n *Node) LogFullReason() string {
-	if n.disk.Level() >= disk.LevelHaltLog {
+	if n.disk.Level() >= disk.LevelFull {
 		return fmt.Sprintf("the disk of queue node %s is %.0f%% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
-	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelHaltLog) {
+	if n.peerCoordinator.diskLevelBlocksQuorum(disk.LevelFull) {
 		return "the disks of most queue nodes are full"
 	}
 	return ""
@@ -142,7 +142,7 @@ func (n *Node) LogFullReason() string {
 // NotStoringReason returns the reason why this node stores no entries, or "" if it does.
 func (n *Node) NotStoringReason() string {
 	switch {
-	case n.disk.Level() >= disk.LevelHaltLog:
+	case n.disk.Level() >= disk.LevelFull:
 		return fmt.Sprintf("its disk is %.0f%% full", n.disk.Space().UsedPercent)
 	case n.WriteStallDuration() > 0:
 		return "a write to its disk is stalled"

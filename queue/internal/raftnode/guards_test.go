@@ -496,7 +496,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 		}
 		c.mustPropose(acceptCallCommands(1, nil))
 		usedPercent.Store(97)
-		eventually(t, "halt", func() bool { return n.disk.Level() == disk.LevelHaltLog })
+		eventually(t, "halt", func() bool { return n.disk.Level() == disk.LevelFull })
 		before, err := n.diskLog.LastIndex()
 		if err != nil {
 			t.Fatal(err)

@@ -102,7 +102,7 @@ func (n *Node) saveHistory() {
 	defer n.history.saveMu.Unlock()
 	history := n.currentHistory()
 	history = history.UpTo(history.Committed)
-	if slices.Equal(history.Spans, n.history.saved) || n.hasFailed.Load() || n.disk.Level() >= disk.LevelHaltLog {
+	if slices.Equal(history.Spans, n.history.saved) || n.hasFailed.Load() || n.disk.Level() >= disk.LevelFull {
 		return
 	}
 	if err := n.checksummedLog.WriteHistory(history); err != nil {

@@ -455,7 +455,7 @@ func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 			return
 		}
 		// Write nothing while the disk is so full that the Raft log has stopped growing.
-		if p.node.disk.Level() < disk.LevelHaltLog {
+		if p.node.disk.Level() < disk.LevelFull {
 			p.saveRecords()
 			p.node.recordClusterID()
 			p.node.saveHistory()

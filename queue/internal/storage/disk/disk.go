@@ -30,9 +30,9 @@ const (
 	// LevelTransferLeadership means that this node should not be the Raft leader. On reaching this level,
 	// Refresh releases half of the ballast.
 	LevelTransferLeadership
-	// LevelHaltLog means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
+	// LevelFull means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
 	// and a full disk, unless its reserve is capped.
-	LevelHaltLog
+	LevelFull
 )
 
 func (l Level) String() string {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A Level says how the node restricts itself as its disk fills. LevelHaltLog, which stops the Raft log from
+// A Level says how the node restricts itself as its disk fills. LevelFull, which stops the Raft log from
 // growing, begins halfway between TransferLeadershipPercent and 100, here at 95. A level is only left once
 // usage is more than hysteresisPercent below its threshold.
 func TestLevelThresholdsAndHysteresis(t *testing.T) {
@@ -26,9 +26,9 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 		{84.9, LevelNormal, LevelNormal}, {85, LevelNormal, LevelRejectCalls}, {83.1, LevelRejectCalls, LevelRejectCalls},
 		{82.9, LevelRejectCalls, LevelNormal},
 		{90, LevelNormal, LevelTransferLeadership}, {88.5, LevelTransferLeadership, LevelTransferLeadership},
-		{87.5, LevelTransferLeadership, LevelRejectCalls}, {95, LevelRejectCalls, LevelHaltLog},
-		{93.5, LevelHaltLog, LevelHaltLog},
-		{92, LevelHaltLog, LevelTransferLeadership}, {20, LevelHaltLog, LevelNormal}, {100, LevelNormal, LevelHaltLog},
+		{87.5, LevelTransferLeadership, LevelRejectCalls}, {95, LevelRejectCalls, LevelFull},
+		{93.5, LevelFull, LevelFull},
+		{92, LevelFull, LevelTransferLeadership}, {20, LevelFull, LevelNormal}, {100, LevelNormal, LevelFull},
 	} {
 		if got := limits.thresholdsFor(Space{TotalBytes: gib}).levelFor(c.usedPercent, c.previousLevel); got != c.want {
 			t.Errorf("%g %% from %v: %v, want %v", c.usedPercent, c.previousLevel, got, c.want)

@@ -25,7 +25,7 @@ func (t threshold) atMost(u threshold) threshold {
 }
 
 // thresholds holds the threshold of each level above LevelNormal.
-type thresholds [LevelHaltLog + 1]threshold
+type thresholds [LevelFull + 1]threshold
 
 // thresholdsFor returns the effective thresholds on a disk. A percentage of a large disk is far more space
 // than the queue needs, so a default level also waits until the free space has fallen to the level's cap.
@@ -33,7 +33,7 @@ func (l Limits) thresholdsFor(space Space) thresholds {
 	t := thresholds{
 		LevelRejectCalls:        thresholdAt(l.RejectCallsPercent),
 		LevelTransferLeadership: thresholdAt(l.TransferLeadershipPercent),
-		LevelHaltLog:            thresholdAt((l.TransferLeadershipPercent + 100) / 2),
+		LevelFull:               thresholdAt((l.TransferLeadershipPercent + 100) / 2),
 	}
 	if space.usableBytes() <= 0 { // some network file systems report no size
 		return t
@@ -43,7 +43,7 @@ func (l Limits) thresholdsFor(space Space) thresholds {
 		// Calls must stop well before the next level, or the queue would have no space to drain in.
 		reject = reject.atMost(thresholdAt(l.TransferLeadershipPercent - defaultStepPercent))
 	} else {
-		for _, level := range []Level{LevelTransferLeadership, LevelHaltLog} {
+		for _, level := range []Level{LevelTransferLeadership, LevelFull} {
 			t[level] = t[level].atLeast(cappedThreshold(level, space))
 		}
 	}
@@ -56,13 +56,13 @@ func (l Limits) thresholdsFor(space Space) thresholds {
 // cappedThreshold returns the threshold at which only a level's largest reserve is free. The last level
 // reserves one step, or what a snapshot needs if that is more. Each earlier level reserves one more step.
 func cappedThreshold(level Level, space Space) threshold {
-	reserve := max(maxStepBytes, space.SnapshotBytes) + int64(LevelHaltLog-level)*maxStepBytes
+	reserve := max(maxStepBytes, space.SnapshotBytes) + int64(LevelFull-level)*maxStepBytes
 	return threshold{100 - space.percentOf(reserve), 100 - space.percentOf(reserve+maxHysteresisBytes)}
 }
 
 // levelFor returns the level for a usage in percent, given the previous level.
 func (t thresholds) levelFor(usedPercent float64, previousLevel Level) Level {
-	for level := LevelHaltLog; level > LevelNormal; level-- {
+	for level := LevelFull; level > LevelNormal; level-- {
 		limit := t[level].begin
 		if level <= previousLevel {
 			limit = t[level].end

@@ -93,7 +93,7 @@ func TestThresholdProperties(t *testing.T) {
 			false, l.IsRejectCallsExplicit, l.IsTransferLeadershipExplicit, l.IsTransferLeadershipExplicit,
 		}
 		const epsilon = 1e-9
-		for level := LevelRejectCalls; level <= LevelHaltLog; level++ {
+		for level := LevelRejectCalls; level <= LevelFull; level++ {
 			this := got[level]
 			below := got[level-1]
 			check(this.end < this.begin && this.begin < 100, "a level can begin and end")
@@ -133,8 +133,8 @@ func TestLargeDiskFillsAndRecovers(t *testing.T) {
 		{3073, summary{LevelNormal, 8192, 1, 0}},
 		{3071, summary{LevelRejectCalls, 8192, 0, 411}},
 		{2047, summary{LevelTransferLeadership, 4096, 0, 1435}},
-		{1023, summary{LevelHaltLog, 4096, 0, 2459}},
-		{1433, summary{LevelHaltLog, 4096, 0, 2049}},
+		{1023, summary{LevelFull, 4096, 0, 2459}},
+		{1433, summary{LevelFull, 4096, 0, 2049}},
 		{1434, summary{LevelTransferLeadership, 4096, 0, 2048}},
 		{3481, summary{LevelRejectCalls, 4096, 409, 1}},
 		{3482, summary{LevelNormal, 8192, 410, 0}},
