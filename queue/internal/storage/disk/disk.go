@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+	"time"
 )
 
 const (
@@ -30,13 +31,13 @@ const (
 	// LevelTransferLeadership means that this node should not be the Raft leader. On reaching this level,
 	// Refresh releases half of the ballast.
 	LevelTransferLeadership
-	// LevelFull means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
-	// and a full disk, unless its reserve is capped.
+	// LevelFull means that a follower stores no entries while the other voters can commit without it. It begins
+	// halfway between TransferLeadershipPercent and a full disk, unless its reserve is capped.
 	LevelFull
 )
 
 func (l Level) String() string {
-	return [...]string{"roomy", "refusing", "hand-over", "halted"}[l]
+	return [...]string{"roomy", "refusing", "hand-over", "full"}[l]
 }
 
 // Limits configures the usage thresholds and the ballast.
@@ -119,6 +120,8 @@ type Disk struct {
 	thresholds   thresholds
 	level        Level
 	ballastBytes int64
+	loggedLevel  Level
+	loggedAt     [LevelFull + 1]time.Time // when each level was last logged
 }
 
 // NewDisk checks the usage once and reserves the ballast if there is enough space. stat measures the usage:
@@ -187,7 +190,14 @@ func (d *Disk) BallastBytes() int64 {
 
 // Refresh measures the usage, updates the level, and shrinks or restores the ballast accordingly. It returns
 // an error only if the measurement fails.
-func (d *Disk) Refresh() error {
+func (d *Disk) Refresh() error { return d.refresh(true) }
+
+// RefreshAfterReclaim is like Refresh, but returns to LevelNormal as soon as the usage is below the point at which
+// LevelRejectCalls begins. Otherwise a node that accepted calls just below that point would never do so again after
+// one backlog.
+func (d *Disk) RefreshAfterReclaim() error { return d.refresh(false) }
+
+func (d *Disk) refresh(useHysteresis bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	space, err := d.stat(d.dir)
@@ -198,17 +208,29 @@ func (d *Disk) Refresh() error {
 	d.space = space
 	d.thresholds = d.limits.thresholdsFor(space)
 	d.level = d.thresholds.levelFor(space.UsedPercent, previousLevel)
+	if !useHysteresis && d.thresholds.levelFor(space.UsedPercent, LevelNormal) == LevelNormal {
+		d.level = LevelNormal
+	}
 	if d.level >= LevelTransferLeadership && previousLevel < LevelTransferLeadership {
 		d.shrinkBallast(d.ballastBytes / 2)
 	} else if d.level == LevelNormal {
 		d.reserveBallast()
 	}
-	if d.level != previousLevel {
-		d.log.Warn("disk usage level changed",
-			"level", d.level.String(), "was", previousLevel.String(), "used_percent", int(space.UsedPercent),
-			"free_bytes", space.FreeBytes, "bytes_to_free", d.statusLocked().ShortfallBytes, "dir", d.dir)
-	}
+	d.logLevelChange(time.Now())
 	return nil
+}
+
+// logLevelChange logs the level if it differs from the one that was logged last, but each level at most once in
+// RepeatLogInterval. The caller holds mu.
+func (d *Disk) logLevelChange(now time.Time) {
+	if d.level == d.loggedLevel || now.Sub(d.loggedAt[d.level]) < RepeatLogInterval {
+		return
+	}
+	d.log.Warn("disk usage level changed",
+		"level", d.level.String(), "was", d.loggedLevel.String(), "used_percent", int(d.space.UsedPercent),
+		"free_bytes", d.space.FreeBytes, "bytes_to_free", d.statusLocked().ShortfallBytes, "dir", d.dir)
+	d.loggedLevel = d.level
+	d.loggedAt[d.level] = now
 }
 
 // WriteUsingBallast runs a write that the node depends on. If the disk is full, it releases all ballast and

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A Level says how the node restricts itself as its disk fills. LevelFull, which stops the Raft log from
-// growing, begins halfway between TransferLeadershipPercent and 100, here at 95. A level is only left once
+// A Level says how the node restricts itself as its disk fills. LevelFull
+// begins halfway between TransferLeadershipPercent and 100, here at 95. A level is only left once
 // usage is more than hysteresisPercent below its threshold.
 func TestLevelThresholdsAndHysteresis(t *testing.T) {
 	t.Parallel()
