@@ -124,3 +124,29 @@ func TestAppendAndTruncateOnFullDisk(t *testing.T) {
 	log.reopen()
 	log.expectRecords(1, "a", "e")
 }
+
+func TestAppendUsesSmallSegmentsIfWholeOneDoesNotFit(t *testing.T) {
+	dir := t.TempDir()
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", dir).CombinedOutput(); err != nil {
+		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
+	}
+	defer func() {
+		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {
+			t.Errorf("unmounting: %v %s", err, out)
+		}
+	}()
+	newest := &memoryNewestStore{}
+	record := make([]byte, fallbackSegmentSize/3)
+	for index := uint64(1); index <= 5; index++ {
+		log, err := Open(dir, newest)
+		if err != nil {
+			t.Fatalf("Open() before record %d failed: %v", index, err)
+		}
+		if _, last := log.Bounds(); last != index-1 {
+			t.Errorf("last index after a restart = %d, want %d", last, index-1)
+		}
+		if err := errors.Join(log.Append(index, [][][]byte{{record}}), log.SealAndClose()); err != nil {
+			t.Fatalf("appending record %d failed: %v", index, err)
+		}
+	}
+}

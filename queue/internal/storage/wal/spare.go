@@ -12,6 +12,8 @@ const (
 	// maxSpares is the number of obsolete files kept for reuse. By default, the log is compacted after every
 	// 64 MiB, so it needs four 16 MiB segments between two compactions.
 	maxSpares = 4
+	// MaxSpareBytes is the most disk space that spare files take.
+	MaxSpareBytes = maxSpares * SegmentSize
 	// spareSuffix replaces ".log" in the name of a spare file.
 	spareSuffix = ".spare"
 	// pageSize is the size of a page in the page cache, in bytes.
@@ -37,6 +39,19 @@ func (l *Log) retireSegment(s *segment) error {
 	}
 	l.spares = append(l.spares, spareFile{s.file, path})
 	return nil
+}
+
+// DeleteSpares deletes the files that are kept for reuse.
+func (l *Log) DeleteSpares() error {
+	l.writeMu.Lock()
+	spares := l.spares
+	l.spares = nil
+	l.writeMu.Unlock()
+	var errs []error
+	for _, s := range spares {
+		errs = append(errs, s.file.Close(), os.Remove(s.path))
+	}
+	return errors.Join(errs...)
 }
 
 // reuseSpare turns a spare file into an empty segment of size bytes, whose first entry will have the log

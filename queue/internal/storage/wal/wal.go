@@ -31,6 +31,9 @@ const (
 	// MaxRecordSize is the maximum size of a record's data, in bytes.
 	MaxRecordSize = 1 << 30
 
+	// fallbackSegmentSize is the size of a new segment if the disk has no space for a whole one.
+	fallbackSegmentSize = 256 << 10
+
 	segmentHeaderSize = 32
 	recordHeaderSize  = 24
 	fileMode          = 0o600
@@ -239,6 +242,29 @@ func (l *Log) FirstIndexOfTail(tailBytes int64) (first uint64) {
 	return first
 }
 
+// SegmentBounds returns the indexes of the first and last records in the segment that holds index, or else in the
+// nearest one. The first may have been truncated. Both are 0 if the log is empty.
+func (l *Log) SegmentBounds(index uint64) (first, last uint64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.segments {
+		if first, last = s.firstIndex, s.lastIndex(); last >= index {
+			break
+		}
+	}
+	return first, last
+}
+
+// Size returns the number of bytes that have been written to the segments.
+func (l *Log) Size() (bytes int64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, s := range l.segments {
+		bytes += s.endOffset
+	}
+	return bytes
+}
+
 // Append durably writes records with consecutive indexes, starting at first. Each record is given as a list
 // of byte slices to concatenate. Unless the log is empty, first must be the last index plus one.
 //
@@ -286,7 +312,7 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 			}
 		}
 		var err error
-		if s, err = l.allocSegment(first, max(l.segmentSize, segmentHeaderSize+totalSize)); err != nil {
+		if s, err = l.allocSegment(first, segmentHeaderSize+totalSize); err != nil {
 			return err
 		}
 		if err := l.newestStore.Store(first); err != nil {
@@ -359,14 +385,21 @@ func (l *Log) markFailed(err error) error {
 	return fmt.Errorf("%w: %w", ErrFailed, err)
 }
 
-// allocSegment returns a new segment, reusing a spare file if possible. The caller holds writeMu.
-func (l *Log) allocSegment(first uint64, size int64) (*segment, error) {
+// allocSegment returns a new segment of at least minSize bytes, reusing a spare file if possible. The caller holds
+// writeMu.
+func (l *Log) allocSegment(first uint64, minSize int64) (s *segment, err error) {
+	size := max(l.segmentSize, minSize)
 	if n := len(l.spares); n > 0 && size == l.segmentSize {
 		spare := l.spares[n-1]
 		l.spares = l.spares[:n-1]
-		return reuseSpare(spare, l.dir, first, size)
+		s, err = reuseSpare(spare, l.dir, first, size)
+	} else {
+		s, err = createSegment(l.dir, first, size)
 	}
-	return createSegment(l.dir, first, size)
+	if smallSize := max(fallbackSegmentSize, minSize); disk.IsFull(err) && smallSize < size {
+		return createSegment(l.dir, first, smallSize)
+	}
+	return s, err
 }
 
 // createSegment creates a segment in a new, preallocated file, and syncs its directory entry.
