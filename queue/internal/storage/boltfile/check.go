@@ -66,14 +66,24 @@ func checkFile(content []byte, checkItem ItemCheck) error {
 	if order.Uint64(second[48:]) > order.Uint64(meta[48:]) {
 		meta = second
 	}
-	return checkTree(content, pageSize, order.Uint64(meta[16:]), checkItem)
+	return newChecker(content, pageSize, checkItem).checkPage(order.Uint64(meta[16:]), nil, nil)
 }
 
 // CheckTx checks the pages that a read transaction sees.
 func CheckTx(tx *bbolt.Tx) error {
-	return withMappedFile(tx.DB().Path(), func(_ *os.File, content []byte) error {
-		return checkTree(content, uint64(tx.DB().Info().PageSize), uint64(tx.Cursor().Bucket().Root()), nil)
+	_, err := usedPages(tx)
+	return err
+}
+
+// usedPages checks the pages that a read transaction sees, and reports for each page of the file whether it is one
+// of them.
+func usedPages(tx *bbolt.Tx) (isUsed []bool, err error) {
+	err = withMappedFile(tx.DB().Path(), func(_ *os.File, content []byte) error {
+		c := newChecker(content, uint64(tx.DB().Info().PageSize), nil)
+		isUsed = c.isUsed
+		return c.checkPage(uint64(tx.Cursor().Bucket().Root()), nil, nil)
 	})
+	return isUsed, err
 }
 
 func withMappedFile(path string, check func(f *os.File, content []byte) error) error {
@@ -122,10 +132,9 @@ type checker struct {
 	bucket    []byte // the name of the bucket that is being checked
 }
 
-func checkTree(content []byte, pageSize, root uint64, checkItem ItemCheck) error {
-	c := checker{content: content, pageSize: pageSize, isUsed: make([]bool, uint64(len(content))/pageSize)}
-	c.checkItem = checkItem
-	return c.checkPage(root, nil, nil)
+func newChecker(content []byte, pageSize uint64, checkItem ItemCheck) *checker {
+	isUsed := make([]bool, uint64(len(content))/pageSize)
+	return &checker{content: content, pageSize: pageSize, isUsed: isUsed, checkItem: checkItem}
 }
 
 func pageError(id uint64, problem string) error {

@@ -149,6 +149,8 @@ func (s *Store) writeLayer(l *layer) error {
 func (s *Store) update(valueArena *arena, write func(*writeTx) error) (err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // a damaged offset may point outside the file
 	defer recoverBoltPanic(&err)
 	var w writeTx

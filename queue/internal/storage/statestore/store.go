@@ -57,12 +57,6 @@ const (
 	stateFile     = "state.db"
 	incomingFile  = "incoming.db"
 	compactedFile = "compacted.db"
-
-	// The file is compacted at startup if its free space is at least minFreeBytesToCompact and at least three
-	// quarters of its size.
-	minFreeBytesToCompact = 64 << 20
-	// compactTxBytes is how much one transaction copies during compaction.
-	compactTxBytes = 16 << 20
 )
 
 // Store is the persistent state of one node. Commit and InstallIncoming must be called from a single
@@ -86,6 +80,10 @@ type Store struct {
 	db   *bbolt.DB
 	// lastTxID is the ID of a recently committed transaction of db. No later one may see an older state.
 	lastTxID atomic.Int64
+	// writeMu is held during a write transaction, and while free pages are released. Lock it after dbMu.
+	writeMu sync.Mutex
+	// unreleasableBytes is the free space that the file still took after the last ReleaseFreePages.
+	unreleasableBytes atomic.Int64
 
 	mu           sync.Mutex // guards the fields below
 	changed      sync.Cond  // broadcast when any of them changes
@@ -166,40 +164,6 @@ func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 		return nil, applied, err
 	}
 	return openState(s.path(stateFile))
-}
-
-// compactIfMostlyFree rewrites the file if it is mostly free space, as after many queued calls have finished.
-// bbolt never shrinks a file by itself.
-func (s *Store) compactIfMostlyFree(db *bbolt.DB) (*bbolt.DB, error) {
-	var size, freeBytes int64
-	err := db.View(func(tx *bbolt.Tx) error {
-		size, freeBytes = tx.Size(), int64(db.Stats().FreePageN)*int64(db.Info().PageSize)
-		return nil
-	})
-	if err != nil || freeBytes < minFreeBytesToCompact || freeBytes < size/4*3 {
-		return db, err
-	}
-	compacted, err := bbolt.Open(s.path(compactedFile), fileMode, &bbolt.Options{
-		NoSync:         true,
-		NoFreelistSync: true,
-		FreelistType:   bbolt.FreelistMapType,
-		Timeout:        lockTimeout,
-	})
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("making the compacted state: %w", err), db.Close())
-	}
-	err = errors.Join(bbolt.Compact(compacted, db, compactTxBytes), compacted.Sync(), compacted.Close(), db.Close())
-	if err != nil {
-		return nil, fmt.Errorf("compacting the state: %w", err)
-	}
-	if err := os.Rename(s.path(compactedFile), s.path(stateFile)); err != nil {
-		return nil, fmt.Errorf("putting the compacted state in place: %w", err)
-	}
-	if err := syncDir(s.dir); err != nil {
-		return nil, err
-	}
-	db, _, err = openState(s.path(stateFile))
-	return db, err
 }
 
 // renameIncomingToState renames the received file over the state file.
@@ -456,8 +420,12 @@ func (s *Store) databaseBytes() (size int64) {
 func (s *Store) FileSize() (fileBytes, freeBytes int64) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
+	return s.databaseBytes(), s.freePageBytes()
+}
+
+func (s *Store) freePageBytes() int64 {
 	stats := s.db.Stats()
-	return s.databaseBytes(), int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
+	return int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
 }
 
 // StopRetrying makes current and future writes to a full disk fail instead of waiting. Call it when the node
