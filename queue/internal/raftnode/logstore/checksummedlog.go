@@ -21,6 +21,7 @@ var ErrDamaged = errors.New("the raft log is damaged")
 const (
 	slotAppend      = iota
 	slotTruncate    // deleting entries at either end of the log
+	slotDeleteFront // the same, when the node and not Raft asks for it
 	slotStableStore // saving the term, the vote or another key
 	// WriteSlotCount is the number of slots that a ChecksummedLog needs.
 	WriteSlotCount
@@ -192,6 +193,11 @@ func (c *ChecksummedLog) DeleteRange(first, last uint64) error {
 		c.tailTruncated.Store(true)
 	}
 	return c.writeWithBallast(slotTruncate, func() error { return c.file.DeleteRange(first, last) })
+}
+
+// DeleteFront removes the entries up to last without calling BeforeCompact. The state must no longer need them.
+func (c *ChecksummedLog) DeleteFront(last uint64) error {
+	return c.writeWithBallast(slotDeleteFront, func() error { return c.file.DeleteRange(0, last) })
 }
 
 // checksum returns the checksum to store with an entry. A monotonic log is stored in segment files, which

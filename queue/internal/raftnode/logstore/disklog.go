@@ -78,6 +78,9 @@ func (d *DiskLog) TailStartIndex(tailBytes int64) uint64 {
 	return d.segments.FirstIndexOfTail(tailBytes)
 }
 
+// Segments returns the segment files, or nil with LogBolt.
+func (d *DiskLog) Segments() *wal.Log { return d.segments }
+
 // FsyncsPerAppend returns the number of fsyncs that one append takes.
 func (d *DiskLog) FsyncsPerAppend() uint64 { return d.fsyncsPerAppend }
 

@@ -42,9 +42,12 @@ type SnapshotStore struct {
 	StateStore *statestore.Store
 	// OnStateError is called when the state cannot be read for a lagging node. Raft then tries again.
 	OnStateError func(error)
+	// BeforeSend, if not nil, is called before the state is read for a lagging node. It may take a newer snapshot.
+	BeforeSend func() error
 	// OnReceived, if not nil, is called when a snapshot from the leader has become the latest one.
 	OnReceived func(index, term uint64)
 
+	saveMu sync.Mutex // held while a record is saved; lock it before mu
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
 }
@@ -126,6 +129,14 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		// Raft opens a snapshot that it has just received in order to pass it to FSM.Restore, which installs
 		// the received file directly and reads nothing.
 		return &meta, io.NopCloser(emptyReader{}), nil
+	}
+	if s.BeforeSend != nil {
+		if err := s.BeforeSend(); err != nil {
+			return nil, nil, err
+		}
+		s.mu.Lock()
+		meta = *s.latest // the log may no longer continue from the earlier one
+		s.mu.Unlock()
 	}
 	snapshot, err := s.StateStore.Snapshot(statestore.ForFollower)
 	if err != nil {
@@ -242,6 +253,12 @@ func (sink *snapshotSink) finish() error {
 		}
 	} else if err := sink.parent.StateStore.Flush(sink.meta.Index); err != nil {
 		return fmt.Errorf("flushing the state up to %d: %w", sink.meta.Index, err)
+	}
+	sink.parent.saveMu.Lock()
+	defer sink.parent.saveMu.Unlock()
+	// Raft picks the index of a local snapshot first, and may then wait until it has installed the leader's.
+	if sink.incoming == nil && sink.meta.Index < sink.parent.LatestIndex() {
+		return errors.New("a newer snapshot has been received from the leader")
 	}
 	return sink.parent.saveRecord(&sink.meta)
 }

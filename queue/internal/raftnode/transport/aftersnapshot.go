@@ -21,3 +21,27 @@ func (g *GuardedTransport) matchAgainstSnapshot(req *raft.AppendEntriesRequest) 
 		req.PrevLogEntry = 0
 	}
 }
+
+// skipCompactedEntries lets Raft accept a repeated request that continues from an entry that this node has deleted.
+//
+// A node that is short of disk space keeps little of its log, so the leader may repeat such a request if a response was
+// lost. The library would reject it, and finally get a snapshot that is older than its log (#697). Deleted entries were
+// committed, so they match those of any leader, and only the others need to be compared.
+func (g *GuardedTransport) skipCompactedEntries(req *raft.AppendEntriesRequest) {
+	if isHeartbeat(req) || g.raft() == nil {
+		return
+	}
+	first, err := g.LogStore.FirstIndex()
+	if err != nil || first <= 1 || req.PrevLogEntry >= first {
+		return
+	}
+	snapshots, err := g.Snapshots.List()
+	if err != nil || len(snapshots) == 0 || req.PrevLogEntry >= snapshots[0].Index {
+		return
+	}
+	compactedCount := min(first-1-req.PrevLogEntry, uint64(len(req.Entries)))
+	// The library would otherwise commit its own later entries, which have not been compared.
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	req.Entries = req.Entries[compactedCount:]
+	req.PrevLogEntry = 0
+}
