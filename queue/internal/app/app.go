@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -125,6 +126,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err != nil {
 		return nil, err
 	}
+	c.Log = disk.LimitFullDiskLines(c.Log)
 	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceNeeded: notify.NewSignal()}
 	// Leader returns the latest summary of the function table that the leading scaler has announced.
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })

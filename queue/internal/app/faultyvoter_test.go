@@ -48,7 +48,6 @@ func TestNoCommandReliesOnVoterWithFullDisk(t *testing.T) {
 		c.expectFailure("transfer --to faulty --wait 3s", operate.ExitFailed, "would reject calls")
 		c.mustRunCommand("status")
 		c.fillDisk()
-		c.stopNode(c.nodeByName("healthy"))
 		c.expectPreStopAtOnce("a node that stores nothing", c.nodeByName("faulty"))
 	})
 }

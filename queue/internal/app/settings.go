@@ -104,7 +104,7 @@ type Safety struct {
 	// DiskRefuse is the disk usage, in percent, from which new async calls are rejected.
 	DiskRefuse float64 `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Disk usage, in percent, at which the queue rejects new async calls. If unset, a large disk may fill further, until 3 GiB are free (more if the queue holds much data)."`
 	// DiskHandOver is the disk usage, in percent, from which the node transfers leadership to another node.
-	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Disk usage, in percent, at which the node frees its reserved space (QUEUE_DISK_BALLAST_BYTES) and transfers leadership to a node with free space. Halfway from there to 100%, the Raft log stops growing. If unset, a large disk may fill further, until 2 GiB and 1 GiB are free (more if the queue holds much data)."`
+	DiskHandOver float64 `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Disk usage, in percent, at which the node frees its reserved space (QUEUE_DISK_BALLAST_BYTES) and transfers leadership to a node with free space. Halfway from there to 100%, a follower stops storing entries while the other nodes have space. If unset, a large disk may fill further, until 2 GiB and 1 GiB are free (more if the queue holds much data)."`
 	// DiskBallast is the size of the ballast file in bytes.
 	DiskBallast int64 `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Disk space to reserve and free when the disk fills up, in bytes. Capped at 5% of the disk. 0 reserves nothing."`
 	// Rejoin lets a member that has lost its data copy the state from the other nodes. Its value must be the

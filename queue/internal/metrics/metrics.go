@@ -184,7 +184,8 @@ var (
 	diskUsedRatio = newDesc("slimfaas_queue_disk_used_ratio",
 		"Fraction of the data directory's disk that is in use, from 0 to 1.")
 	diskPressureLevel = newDesc("slimfaas_queue_disk_level",
-		"Disk pressure level: 0 is normal, 1 rejects new calls, 2 transfers leadership, 3 stops the Raft log from growing.")
+		"Disk pressure level: 0 is normal, 1 rejects new calls, 2 transfers leadership, "+
+			"3 stops a follower that the majority does not need.")
 	diskFreeBytes = newDesc("slimfaas_queue_disk_free_bytes",
 		"Free space on the data directory's disk, in bytes.")
 	diskRejectRatio = newDesc("slimfaas_queue_disk_reject_ratio",

@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/operate/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/progress"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -126,7 +127,7 @@ func saveBackup(path string, download func(io.Writer) (backup.Header, error)) (b
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("creating the backup file: %w", err)
 	}
-	header, err := download(f)
+	header, err := download(backupFile{f})
 	if err == nil {
 		err = f.Sync()
 	}
@@ -137,6 +138,23 @@ func saveBackup(path string, download func(io.Writer) (backup.Header, error)) (b
 		return header, errors.Join(err, os.Remove(f.Name()))
 	}
 	return header, syncDir(filepath.Dir(path))
+}
+
+// backupFile is a file that a backup is written to.
+type backupFile struct{ *os.File }
+
+// checkRoom returns an error if dst is a file on a disk that the backup would fill. The queue may use that disk too.
+func checkRoom(dst io.Writer, header backup.Header) error {
+	f, ok := dst.(backupFile)
+	if !ok {
+		return nil
+	}
+	dir := filepath.Dir(f.Name())
+	space, _ := disk.Stat(dir) // a disk that cannot be measured passes
+	if err := space.CheckRoom(int64(header.Size)); err != nil {
+		return fmt.Errorf("the backup does not fit in %s: %w", dir, err)
+	}
+	return nil
 }
 
 // countingWriter counts the bytes written to dst.
@@ -194,6 +212,9 @@ func downloadBackup(
 		Term:          h.GetTerm(),
 		Size:          h.GetSize(),
 		CreatedUnixMs: h.GetCreatedUnixMs(),
+	}
+	if err := checkRoom(dst, header); err != nil {
+		return header, err
 	}
 	backupWriter, err := backup.NewWriter(dst, header)
 	if err != nil {

@@ -145,6 +145,7 @@ type nodeStatus struct {
 
 	isStopping       bool   // see rpc.HeaderStopping
 	notStoringReason string // see rpc.HeaderNotStoring
+	snapshotObstacle string // see rpc.HeaderSnapshotObstacle
 }
 
 // queryAllNodes queries every known endpoint, and then the members that the responses list.
@@ -180,6 +181,7 @@ func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStat
 		response:         response.Msg,
 		isStopping:       response.Header().Get(rpc.HeaderStopping) == "true",
 		notStoringReason: response.Header().Get(rpc.HeaderNotStoring),
+		snapshotObstacle: response.Header().Get(rpc.HeaderSnapshotObstacle),
 	}
 }
 

@@ -27,6 +27,11 @@ func (inv *invocation) downloadWithKubectl(ctx context.Context, dst io.Writer) (
 	}
 	reader, err := backup.NewReader(io.TeeReader(stdout, dst))
 	if err == nil {
+		if roomErr := checkRoom(dst, reader.Header); roomErr != nil {
+			_ = kubectl.Process.Kill() // it may have exited
+			_ = kubectl.Wait()
+			return backup.Header{}, roomErr
+		}
 		_, err = io.Copy(io.Discard, reader)
 	}
 	_ = stdout.Close() // ends a kubectl that has more to write

@@ -180,11 +180,15 @@ func summarizeCluster(statuses []nodeStatus) (clusterStatus, *wire.NodeResponse,
 			row.LagEntries = max(0, int64(summary.CommitIndex)-int64(n.GetCluster().GetCommitIndex()))
 			row.hasResponded = true
 			var err error
-			switch {
+			switch keepUpErr := findNode(statuses, row.Name).checkKeepsUp(summary.CommitIndex); {
+			case errors.Is(keepUpErr, errNotStoring):
+				err = keepUpErr
+			case errors.Is(keepUpErr, errBehind) && reference.snapshotObstacle != "":
+				err = fmt.Errorf("%w, because %s", errBehind, reference.snapshotObstacle)
 			case hasLeader && row.Name != summary.Leader && isCutOff(m, n):
 				err = errUnreachable
 			case hasLeader && m.GetVoter():
-				err = findNode(statuses, row.Name).checkKeepsUp(summary.CommitIndex)
+				err = keepUpErr
 			}
 			if err != nil {
 				row.Error = err.Error()

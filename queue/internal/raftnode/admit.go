@@ -9,7 +9,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // runAdmission performs the state transitions that package admission decides on, until this node is admitted.
@@ -70,7 +69,7 @@ func (p *peerCoordinator) runAdmission(ctx context.Context) {
 // the log). Leaving Refilling (the directory was lost) or NewlyAdded (a new member) records on disk that the
 // node has caught up, and always leads to Admitted. Any other state simply changes to next.
 func (n *Node) leaveAdmissionState(current, next admission.State) error {
-	if next == admission.Admitted && n.disk.Level() < disk.LevelFull {
+	if next == admission.Admitted {
 		// If the log is damaged from now on, only these records show that there are members to rejoin.
 		n.peerCoordinator.saveRecords()
 	}

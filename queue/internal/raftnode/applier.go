@@ -42,6 +42,8 @@ type applier struct {
 
 	// failed is set after a fatal error. Nothing is applied or snapshotted after that.
 	failed atomic.Bool
+	// hasReceivedEntries is set by the first batch. Until then, Raft logs an error when it is asked for a snapshot.
+	hasReceivedEntries atomic.Bool
 	// listeners are the functions registered with Node.OnChange.
 	listeners         atomic.Pointer[[]func(uint64, []fsm.Change)]
 	appliedIndex      watchedIndex
@@ -102,6 +104,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 
 // applyBatch applies the entries and fills in responses, which has one element for each.
 func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
+	a.hasReceivedEntries.Store(true)
 	a.logGrowth.add(logs)
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {

@@ -20,8 +20,8 @@ type BackupStream struct {
 	io.ReadCloser
 }
 
-// Backup returns a copy of the state that contains everything committed before the call. It does not compact
-// the log. It fails with ErrNotLeader, or with an error from flushing or verifying the state.
+// Backup returns a copy of the state that contains everything committed before the call. It compacts the log
+// only if space is short. It fails with ErrNotLeader, disk.ErrNoRoom, or an error from flushing or verifying the state.
 func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	if err := n.ReadBarrier(ctx); err != nil {
 		return nil, err
@@ -29,6 +29,9 @@ func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	appliedIndex := n.AppliedIndex()
 	if n.applier.failed.Load() {
 		return nil, errNodeFailed // a node's state must not be backed up after a fatal error
+	}
+	if err := n.makeRoomForSnapshot(); err != nil {
+		return nil, err
 	}
 	snapshot, err := n.verifiedSnapshot()
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -76,16 +75,12 @@ func newBatcher(n *Node) *batcher {
 // Propose appends the commands to the log, in order. It returns their results and the index of the last entry
 // once a majority has them on disk and this node has applied them. The commands share one entry if they fit.
 //
-// With ErrNotLeader, ErrBusy, ErrDiskFull, ErrStopped, ErrKindUnsupported or the context's error, nothing was
+// With ErrNotLeader, ErrBusy, ErrStopped, ErrKindUnsupported or the context's error, nothing was
 // submitted to Raft. With raftcmd.ErrTooLarge and similar errors, a command cannot be encoded. With
 // ErrOutcomeUnknown, some of the commands may have been applied, or may still be.
 func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	if !n.IsLeader() {
 		return nil, 0, n.notLeaderError()
-	}
-	// At LevelFull, the disk is so full that the Raft log must stop growing.
-	if n.disk.Level() >= disk.LevelFull {
-		return nil, 0, ErrDiskFull
 	}
 	if len(commands) == 0 {
 		return nil, 0, nil

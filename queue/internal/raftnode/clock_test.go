@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -230,25 +229,6 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 			if hashAfterRestart := c.waitForEqualStates(); hashAfterRestart != hash {
 				t.Errorf("%d nodes: state hash after a restart = %x, want %x", size, hashAfterRestart, hash)
 			}
-		}
-	})
-}
-
-func TestLogFullReasonNamesTheNodeWhoseDiskIsFull(t *testing.T) {
-	testkit.Simulate(t, func(t *testing.T) {
-		var used atomic.Int64
-		n := newCluster(t, 1, func(config *Config) {
-			config.StatDisk = func(string) (disk.Space, error) {
-				return disk.Space{UsedPercent: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
-			}
-		}).nodes[0]
-		// With the default limits, the Raft log stops growing when the disk is 95 % full.
-		for _, step := range []struct {
-			usedPercent int64
-			want        string
-		}{{98, "the disk of queue node queue-0 is 98% full"}, {86, ""}} {
-			used.Store(step.usedPercent)
-			eventually(t, "the reason "+step.want, func() bool { return n.LogFullReason() == step.want })
 		}
 	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -128,11 +127,10 @@ func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
 }
 
 // needsRewind reports whether the state's clock is ahead of wallNow and can be set back. That takes a
-// RewindClock log entry, so every member must be able to read this command, and the disk must have space.
+// RewindClock log entry, so every member must be able to read this command.
 func (n *Node) needsRewind(wallNow time.Time) bool {
 	// CommonEncoding is the newest version of the command encoding that every member can read.
-	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock &&
-		n.disk.Level() < disk.LevelFull
+	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock
 }
 
 // rewindStateClock sets the state's clock back to wallNow. The caller checks the state to see whether it

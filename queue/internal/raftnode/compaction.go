@@ -2,8 +2,10 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 const (
@@ -33,9 +35,47 @@ func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 		keepBytes := min(max(n.config.TrailingBytes, maxLogToPayloadRatio*referencedBytes), n.config.MaxPayloadLogBytes)
 		compactUpTo = min(compactUpTo, max(firstReferencedIndex, n.diskLog.TailStartIndex(keepBytes))-1)
 	}
-	err = n.copyPayloadsFromLog(compactUpTo)
+	err = n.movePayloads(compactUpTo)
 	n.stopIfDamaged(err)
 	return compactUpTo, err
+}
+
+// movePayloads copies the payloads of the entries up to upTo into the state, whose snapshot must include these entries.
+// If a second copy of the log's payloads would raise the disk's level, it copies one segment at a time, and deletes each
+// before the next. It fails with disk.ErrNoRoom if even one does not fit.
+func (n *Node) movePayloads(upTo uint64) error {
+	for n.lifetime.Err() == nil {
+		firstReferenced, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
+		if err != nil {
+			return err
+		}
+		if firstReferenced == 0 || firstReferenced > upTo || referencedBytes <= n.AvailableBytes() {
+			return n.copyPayloadsFromLog(upTo)
+		}
+		segmentFirst, segmentLast := n.diskLog.Segments().SegmentBounds(firstReferenced)
+		if err := errors.Join(n.checksummedLog.DeleteFront(segmentFirst-1), n.deleteSparesIfShort()); err != nil {
+			return err
+		}
+		if err := n.checkRoom(min(referencedBytes, wal.SegmentSize)); err != nil {
+			return err
+		}
+		if err := n.copyPayloadsFromLog(min(upTo, segmentLast)); err != nil {
+			return err
+		}
+	}
+	return ErrStopped
+}
+
+// checkRoom measures the disk, and returns an error unless this many bytes can be added to the state.
+func (n *Node) checkRoom(copyBytes int64) error {
+	space, err := n.config.StatDisk(n.config.Dir)
+	if err != nil {
+		return err
+	}
+	if err := space.CheckRoom(copyBytes); err != nil {
+		return fmt.Errorf("queue node %s cannot complete its state file: %w", n.config.Name, err)
+	}
+	return nil
 }
 
 // copyPayloadsFromLog copies payloads into the state, and repairs them if necessary. One that cannot be repaired now

@@ -9,8 +9,6 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown: submitted, but not confirmed as committed")
 	// ErrBusy means that too many proposals are queued, or that the proposal timed out in the queue.
 	ErrBusy = errors.New("not submitted: too many pending proposals")
-	// ErrDiskFull means that the disk is too full for the log to grow.
-	ErrDiskFull = errors.New("not submitted: this node's disk is full")
 	// ErrStopped means that the node is stopping.
 	ErrStopped = errors.New("not submitted: node is stopping")
 )

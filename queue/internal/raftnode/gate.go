@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // admissionGate implements transport.Gate. It decides which Raft messages this node may send and receive,
@@ -59,8 +58,9 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		sender = string(header.GetRPCHeader().ID)
 	}
 	var state admission.State
+	health := admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.isFullAndNotNeeded()}
 	g.node.peerCoordinator.withAdmission(func(adm *admission.Node) {
-		state, err = adm.State, adm.CheckIncoming(messageType, sender, g.diskHealth())
+		state, err = adm.State, adm.CheckIncoming(messageType, sender, health)
 	})
 	if err == nil {
 		err = g.protectAppliedEntries(sender, message)
@@ -75,7 +75,14 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		if errors.Is(err, admission.ErrNoVote) {
 			return &raft.RequestPreVoteResponse{RPCHeader: g.rpcHeader()}, nil
 		}
+	case *raft.InstallSnapshotRequest:
+		if err == nil { // a leader of an older release makes no offer first
+			err = g.node.considerSnapshot(req.Size)
+		}
 	case *raft.AppendEntriesRequest:
+		if err == nil && len(req.Entries) > 0 {
+			g.node.offeredSnapshotBytes.Store(0) // this leader's log may make the snapshot unnecessary
+		}
 		switch {
 		case errors.Is(err, admission.ErrNotAcceptingEntries), errors.Is(err, admission.ErrSingleNodeCluster),
 			errors.Is(err, admission.ErrLeaderClusterUnknown):
@@ -108,12 +115,6 @@ func classifyMessage(message any) (messageType admission.MessageType, isGated bo
 	}
 }
 
-// diskHealth reports whether a write is stalled, and whether the disk is so full that the Raft log must stop
-// growing (LevelFull).
-func (g *admissionGate) diskHealth() admission.DiskHealth {
-	return admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.disk.Level() >= disk.LevelFull}
-}
-
 // recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
 // status.
 func (g *admissionGate) recordRejectedLeader(req *raft.AppendEntriesRequest) {
@@ -132,12 +133,11 @@ func (g *admissionGate) rpcHeader() raft.RPCHeader {
 }
 
 // CheckCampaign implements transport.Gate. It returns an error if this node must not ask for votes.
-// A node with a full disk does not campaign if another could lead.
 func (g *admissionGate) CheckCampaign() error {
 	switch {
 	case !g.node.peerCoordinator.admissionState().MayVote(), g.node.hasFailed.Load():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.LevelFull && len(g.node.peerCoordinator.votersWithSpace()) > 0:
+	case g.node.isFullAndNotNeeded():
 		return admission.ErrDiskFull
 	}
 	return nil

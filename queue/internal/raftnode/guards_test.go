@@ -465,7 +465,7 @@ func (h stallingFile) StoreLogs(logs []*raft.Log) error {
 
 // As a disk fills up, the node first rejects calls (by default at 85%), then transfers its leadership (90%),
 // and finally stops appending to its log (95%).
-func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
+func TestFillingDiskRejectsCallsThenTransfersThenStopsFollowing(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		var logs logBuffer
 		var diskUsedPercents [3]atomic.Int64
@@ -496,7 +496,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 		}
 		c.mustPropose(acceptCallCommands(1, nil))
 		usedPercent.Store(97)
-		eventually(t, "halt", func() bool { return n.disk.Level() == disk.LevelFull })
+		eventually(t, "the last level", func() bool { return n.disk.Level() == disk.LevelFull })
 		before, err := n.diskLog.LastIndex()
 		if err != nil {
 			t.Fatal(err)

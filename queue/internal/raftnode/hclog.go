@@ -2,11 +2,13 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"slices"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -42,7 +44,7 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		slogLevel = slog.LevelError
 	}
 	args = append([]any{"from", "raft"}, args...)
-	if slogLevel == slog.LevelDebug || slices.ContainsFunc(args, isAwaitingAdmission) {
+	if slogLevel == slog.LevelDebug || slices.ContainsFunc(args, isAwaitingAdmission) || needsSnapshot(message, args) {
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
 	}
@@ -53,6 +55,15 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 			args = append(args, "repeated", suppressedCount)
 		}
 		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // the library's message
+	})
+}
+
+// needsSnapshot reports whether a line only says that the leader has deleted an entry that a follower lacks. The leader
+// then sends a snapshot, and a failure of that has its own line.
+func needsSnapshot(message string, args []any) bool {
+	return message == "failed to get log" && slices.ContainsFunc(args, func(value any) bool {
+		err, ok := value.(error)
+		return ok && errors.Is(err, raft.ErrLogNotFound)
 	})
 }
 

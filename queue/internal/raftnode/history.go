@@ -11,7 +11,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // historyTracker maintains the outline of the log by which nodes compare their histories.
@@ -102,7 +101,7 @@ func (n *Node) saveHistory() {
 	defer n.history.saveMu.Unlock()
 	history := n.currentHistory()
 	history = history.UpTo(history.Committed)
-	if slices.Equal(history.Spans, n.history.saved) || n.hasFailed.Load() || n.disk.Level() >= disk.LevelFull {
+	if slices.Equal(history.Spans, n.history.saved) || n.hasFailed.Load() {
 		return
 	}
 	if err := n.checksummedLog.WriteHistory(history); err != nil {

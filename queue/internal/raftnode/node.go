@@ -28,6 +28,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 // Fixed tuning parameters. Tests use the same values.
@@ -74,6 +75,11 @@ type Node struct {
 	damage       damageTracker
 	history      historyTracker
 
+	reclaimDue notify.Signal // sent while the node is short of disk space
+	// offeredSnapshotBytes is the size of the leader's snapshot, for as long as this node waits for space for it.
+	offeredSnapshotBytes atomic.Int64
+	snapshotObstacle     atomic.Pointer[obstacle] // why the last snapshot for a follower could not be made
+
 	fatalErr  chan error // buffered; receives the first fatal error
 	failOnce  sync.Once
 	hasFailed atomic.Bool
@@ -93,7 +99,14 @@ func Open(config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{config: config, log: config.Log, fatalErr: make(chan error, 1), incarnation: randomID()}
+	config.Log = disk.LimitFullDiskLines(config.Log)
+	n := &Node{
+		config:      config,
+		log:         config.Log,
+		fatalErr:    make(chan error, 1),
+		incarnation: randomID(),
+		reclaimDue:  notify.NewSignal(),
+	}
 	n.identity.Store(&disk.Identity{})
 	// The lifetime is independent of any caller's context, because Stop needs a working node to shut down
 	// cleanly.
@@ -151,6 +164,7 @@ func Open(config Config) (_ *Node, err error) {
 	n.snapshots.StateStore = n.store
 	n.checksummedLog.BeforeCompact = n.prepareCompaction
 	n.checksummedLog.OnEntries = n.history.append
+	n.snapshots.BeforeSend = n.makeRoomForFollowerSnapshot
 	n.snapshots.OnReceived = n.history.resetToSnapshot
 	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
 		return nil, openError(err)
@@ -233,6 +247,7 @@ func (n *Node) startBackgroundTasks(leaderCh chan bool) {
 	n.background.Go(n.watchElections)
 	n.background.Go(func() { n.dutyRunner.run(leaderCh) })
 	n.background.Go(n.runSnapshots)
+	n.background.Go(n.runReclaim)
 	for range maxBatchesInFlight {
 		n.background.Go(n.batcher.runWorker)
 	}

@@ -173,6 +173,7 @@ func (p *peerCoordinator) ownStatus() admission.Status {
 		EncodingVersion: raftcmd.Version,
 		KindVersions:    kindVersions(),
 		History:         n.currentHistory(),
+		DiskRefusal:     n.diskRefusal(),
 	}
 	p.mu.Lock()
 	s.IsCutOff = p.admission.IsCutOff()
@@ -200,6 +201,10 @@ func (p *peerCoordinator) handleStatusRequest(req *raft.RequestPreVoteRequest) *
 		hasOtherHistory := p.compareHistories(string(req.ID), peerStatus, false)
 		if !hasOtherHistory && !peerStatus.IsOtherCluster(ownStatus) {
 			p.contacts.recordContact(string(req.ID))
+		}
+		if size := peerStatus.OfferedSnapshotBytes; size > 0 {
+			_ = p.node.considerSnapshot(size) // the response carries the reason
+			ownStatus.DiskRefusal = p.node.diskRefusal()
 		}
 		p.pollFilter.recordRequest(string(req.ID), peerStatus)
 		if p.clocks.hasJumped(string(req.ID), peerStatus.UnixMs) {
@@ -433,17 +438,6 @@ func (p *peerCoordinator) votersWithSpace() (names []string) {
 	return names
 }
 
-// diskLevelBlocksQuorum reports whether so many other voters' disks have reached this usage level that the
-// remaining voters are no majority. It assumes that this node is below the level, so callers check the local
-// disk first.
-func (p *peerCoordinator) diskLevelBlocksQuorum(level disk.Level) bool {
-	others, quorumSize := p.otherVoters()
-	votersAtLevel := p.countOtherVoters(func(peer *admission.Peer) bool {
-		return peer.HasResponded && disk.Level(peer.LastStatus.DiskLevel) >= level
-	})
-	return len(others)+1-votersAtLevel < quorumSize
-}
-
 // savePeriodically saves the peer records, the cluster ID and the history until ctx is done.
 func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 	tick := notify.NewTicker(peerSaveInterval)
@@ -454,12 +448,9 @@ func (p *peerCoordinator) savePeriodically(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		// Write nothing while the disk is so full that the Raft log has stopped growing.
-		if p.node.disk.Level() < disk.LevelFull {
-			p.saveRecords()
-			p.node.recordClusterID()
-			p.node.saveHistory()
-		}
+		p.saveRecords()
+		p.node.recordClusterID()
+		p.node.saveHistory()
 	}
 }
 

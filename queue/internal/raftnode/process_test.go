@@ -50,6 +50,10 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if plan := os.Getenv(reclaimProcessEnv); plan != "" {
+		fmt.Fprintln(os.Stderr, reclaimUntilKilled(plan))
+		os.Exit(1)
+	}
 	os.Exit(m.Run())
 }
 

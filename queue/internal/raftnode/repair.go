@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
@@ -124,7 +125,7 @@ func (n *Node) repairPayload(key []byte, name string) (isLost bool, err error) {
 		return false, err
 	}
 	if n.isDamaged(key) {
-		return false, ErrDiskFull // the store has skipped the mark
+		return false, admission.ErrDiskFull // the store has skipped the mark
 	}
 	n.damage.lost.Add(1)
 	n.log.Error("marked a damaged payload as lost, because no member has an intact copy; check the disks", "item", name)

@@ -98,16 +98,20 @@ func (n *Node) runSnapshots() {
 
 // takeSnapshot takes a snapshot and compacts the log down to about Config.TrailingBytes.
 func (n *Node) takeSnapshot() error {
-	reloadable := n.raft.ReloadableConfig()
+	r := n.addresses.raftInstance.Load() // Raft's own goroutines call this, and they start before n.raft is set
+	if r == nil {
+		return nil
+	}
+	reloadable := r.ReloadableConfig()
 	reloadable.TrailingLogs = n.applier.logGrowth.resetAndCountTrailingEntries(n.config.TrailingBytes)
 	// Prefer the log store's own count. ok is false for the bolt store, which does not track entry sizes.
 	if entries, ok := n.diskLog.TrailingEntries(n.config.TrailingBytes); ok {
 		reloadable.TrailingLogs = max(entries, transport.MaxAppendEntries)
 	}
-	if err := n.raft.ReloadConfig(reloadable); err != nil {
+	if err := r.ReloadConfig(reloadable); err != nil {
 		return err
 	}
-	err := n.raft.Snapshot().Error()
+	err := r.Snapshot().Error()
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}

@@ -80,8 +80,10 @@ func (n *Node) probeFollower(ctx context.Context, name string) (admission.Status
 		return status, fmt.Errorf("%s belongs to another cluster", name)
 	case !status.MayVote():
 		return status, fmt.Errorf("%s may not vote yet, because it is still checking or copying its data", name)
-	case disk.Level(status.DiskLevel) >= disk.LevelFull:
-		return status, fmt.Errorf("%s stores no entries, because its disk is %.0f%% full", name, status.DiskUsedPercent)
+	case status.DiskRefusal != "":
+		return status, fmt.Errorf("%s stores no entries, because %s", name, status.DiskRefusal)
+	case disk.Level(status.DiskLevel) >= disk.LevelFull && n.disk.Level() < disk.LevelFull:
+		return status, fmt.Errorf("%s cannot store new work, because its disk is %.0f%% full", name, status.DiskUsedPercent)
 	}
 	for {
 		wanted := n.raft.LastIndex()

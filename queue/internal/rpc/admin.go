@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -38,6 +39,9 @@ const (
 
 // HeaderNotStoring holds, in a response to AdminService.Node, the reason why the node stores no entries, if any.
 const HeaderNotStoring = "Slimfaas-Not-Storing"
+
+// HeaderSnapshotObstacle is set in the response of a leader that cannot make a snapshot for a follower, and says why.
+const HeaderSnapshotObstacle = "Slimfaas-Snapshot-Obstacle"
 
 // ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
 var ErrMembershipChanged = errors.New("the membership changed concurrently")
@@ -88,6 +92,8 @@ type Cluster interface {
 	CheckFollower(ctx context.Context, name string) error
 	// NotStoringReason returns the reason why this node stores no entries, or "" if it does.
 	NotStoringReason() string
+	// SnapshotObstacle returns the reason why this node cannot send a snapshot that a follower needs, or "".
+	SnapshotObstacle() string
 	// Backup returns a snapshot that includes everything committed before the call.
 	Backup(ctx context.Context) (*Snapshot, error)
 	// DataFormat returns what a release must support to start on this node's directory.
@@ -155,6 +161,9 @@ func (a *Admin) Node(
 	a.stopping.exchange(r.Header(), response.Header())
 	if reason := a.config.Cluster.NotStoringReason(); reason != "" {
 		response.Header().Set(HeaderNotStoring, reason)
+	}
+	if reason := a.config.Cluster.SnapshotObstacle(); reason != "" {
+		response.Header().Set(HeaderSnapshotObstacle, reason)
 	}
 	return response, nil
 }
@@ -441,6 +450,8 @@ func (a *Admin) toRPCError(err error) error {
 		return connect.NewError(connect.CodeUnknown, err)
 	case errors.Is(err, statestore.ErrDamaged), errors.Is(err, statestore.ErrLost):
 		return connect.NewError(connect.CodeFailedPrecondition, err) // a retry would hide the message
+	case errors.Is(err, disk.ErrNoRoom), disk.IsFull(err):
+		return connect.NewError(connect.CodeFailedPrecondition, err)
 	default:
 		return connect.NewError(connect.CodeUnavailable, err)
 	}

@@ -3,13 +3,11 @@ package rpc
 import (
 	"context"
 	"errors"
-	"net/http"
 
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -18,9 +16,6 @@ import (
 func (s *Server) Ask(
 	ctx context.Context, r *connect.Request[wire.AskRequest],
 ) (*connect.Response[wire.AskResponse], error) {
-	if refusal := s.refuseChangeIfLogFull(r.Msg); refusal != nil {
-		return connect.NewResponse(refusal), nil
-	}
 	resp, err := httpapi.Serve(ctx, leaderAPI{s}, r.Msg)
 	if errors.Is(err, httpapi.ErrNoRoute) {
 		return nil, connect.NewError(connect.CodeUnimplemented, err)
@@ -29,21 +24,6 @@ func (s *Server) Ask(
 		return nil, err
 	}
 	return connect.NewResponse(resp), nil
-}
-
-// refuseChangeIfLogFull returns the response to an operator's change that full disks prevent, and otherwise nil.
-func (s *Server) refuseChangeIfLogFull(r *wire.AskRequest) *wire.AskResponse {
-	if !r.GetOperator() || r.GetMethod() == http.MethodGet || !s.config.Node.IsLeader() {
-		return nil
-	}
-	reason := s.config.Node.LogFullReason()
-	if reason == "" {
-		return nil
-	}
-	w := httpapi.NewRecorder()
-	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-		"The queue cannot record this change: "+reason+". Free or add disk space, then retry."))
-	return w.Response
 }
 
 // leaderAPI adapts Server to httpapi.Queue, through which those routes access the queue. Its methods return

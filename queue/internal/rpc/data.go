@@ -9,7 +9,6 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/data"
@@ -31,10 +30,6 @@ func (s *Server) ReadData(
 // addDataWrite adds a write of the /data API to the batch of Raft commands that su, one Submit request, is
 // building, or refuses it. opIndex is the position of the write among the request's operations.
 func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opIndex int) error {
-	if reason := su.logFullReason(); reason != "" {
-		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
-		return nil
-	}
 	// PrepareWrite returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
 	// validate the write, it runs the callback, whose read barrier waits until all committed entries are
 	// applied.
@@ -55,23 +50,6 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 		su.addCommand(write.Command, commandOrigin{firstOp: opIndex, opCount: 1, dataWrite: write})
 	}
 	return nil
-}
-
-// logFullReason returns why full disks keep the Raft log from growing, or "". It asks the node once per batch.
-func (su *submission) logFullReason() string {
-	if !su.isLogFullReasonCached {
-		su.isLogFullReasonCached = true
-		su.cachedLogFullReason = su.server.config.Node.LogFullReason()
-	}
-	return su.cachedLogFullReason
-}
-
-// diskFullResponse returns the response that refuses a write because the disk is full. Without it, the edge
-// would retry the write until its timeout and then wrongly report that the queue has no quorum.
-func diskFullResponse(reason string) *wire.DataResponse {
-	w := httpapi.NewRecorder()
-	data.WriteProblem(w, data.Unavailable(reason+". Free or add disk space, then retry."))
-	return &wire.DataResponse{Answer: w.Response}
 }
 
 // ReadFile streams the content of a file.

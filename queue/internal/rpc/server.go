@@ -83,8 +83,6 @@ type Node interface {
 	// CallRejectionReason returns a message that explains why no calls are accepted (the disk is nearly
 	// full), or "" if they are.
 	CallRejectionReason() string
-	// LogFullReason returns a message that explains why full disks prevent all writes, or "" if the log can grow.
-	LogFullReason() string
 	// AvailableBytes returns how many more bytes this node's disk can take before calls are refused.
 	AvailableBytes() int64
 	DiskStatus() disk.Status

@@ -89,8 +89,6 @@ type submission struct {
 	readBarrierDone bool // Node.ReadBarrier has succeeded during this request
 
 	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
-	isLogFullReasonCached  bool
-	cachedLogFullReason    string // result of logFullReason
 
 	messages streamapi.Batch
 }

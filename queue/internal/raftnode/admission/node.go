@@ -414,7 +414,7 @@ const (
 // DiskHealth describes local disk problems that make a node reject messages it would otherwise accept.
 type DiskHealth struct {
 	WriteStalled bool // a write is stalled, so the node behaves as if it were partitioned
-	DiskFull     bool
+	DiskFull     bool // the disk is full, and the other voters can commit without this node
 }
 
 // CheckIncoming returns an error if the message must not reach Raft.

@@ -119,6 +119,10 @@ type Status struct {
 	LeadsRecipient bool `json:"leads,omitempty"`
 	// IsCutOff is set if the node's own requests reach no majority of the voters, so that it cannot win an election.
 	IsCutOff bool `json:"cut_off,omitempty"`
+	// OfferedSnapshotBytes is the size of a snapshot that the requester is about to send.
+	OfferedSnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
+	// DiskRefusal says why the node stores no entries and no snapshot, if its disk is the reason.
+	DiskRefusal string `json:"disk_refusal,omitempty"`
 }
 
 // MayVote reports whether the sender's state allows it to vote.
@@ -207,4 +211,13 @@ func (p *Peer) setIncarnation(incarnation string) {
 // releases report none, and leave only their incarnation in the record.
 func (p *Peer) HasReported() bool {
 	return p.HasResponded || p.EncodingVersion != 0 || p.Incarnation != ""
+}
+
+// IsReachable reports whether the peer responded to the last status request.
+func (p *Peer) IsReachable() bool { return p.HasResponded && !p.isUnreachable }
+
+// HighestCommitIndex returns the highest commit index that the peer has reported. Unless it has lost its directory, it
+// has all entries up to there.
+func (p *Peer) HighestCommitIndex() uint64 {
+	return max(p.EarlierProgress.CommitIndex, p.CurrentProgress.CommitIndex)
 }

@@ -27,6 +27,8 @@ type Gate interface {
 	CheckOutgoing(to raft.ServerID) error
 	// Handshake contacts the given node, and returns an error if that fails or the node has a different history.
 	Handshake(to raft.ServerID, address raft.ServerAddress) error
+	// OfferSnapshot tells the given node the size of a snapshot, and returns an error if it has no space for it.
+	OfferSnapshot(to raft.ServerID, address raft.ServerAddress, size int64) error
 	// CheckCampaign returns an error if this node must not ask for votes.
 	CheckCampaign() error
 	// HandleStatusRequest responds to a status request, by which nodes exchange status reports. It is encoded
@@ -108,6 +110,7 @@ func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 				continue
 			}
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				g.skipCompactedEntries(req)
 				g.matchAgainstSnapshot(req)
 			}
 			select {
@@ -255,6 +258,9 @@ func (g *GuardedTransport) InstallSnapshot(
 ) error {
 	g.handshakes.set(id, req.Term, false) // the recipient cannot tell from a snapshot whether it contains its entries
 	return g.send(id, address, req.Term, func() error {
+		if err := g.gate.OfferSnapshot(id, address, req.Size); err != nil {
+			return err
+		}
 		return g.Network.InstallSnapshot(id, address, req, resp, data)
 	})
 }
