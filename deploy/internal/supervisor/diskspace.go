@@ -12,9 +12,6 @@ import (
 	"strings"
 )
 
-// diskLevelHalted is the value of slimfaas_queue_disk_level at which a queue node stores nothing at all.
-const diskLevelHalted = 3
-
 // nodeDisk is what a queue node's metrics say about its disk. Only the node knows its effective limits.
 type nodeDisk struct {
 	dir                              string
@@ -23,9 +20,9 @@ type nodeDisk struct {
 	keepsExiting                     bool    // as a node does whose log no longer fits
 }
 
-// diskShortage returns a message for the user if a queue node lacks disk space, and otherwise "". isHalted
-// means that the queue cannot even store a scaler's session, without which the stack never becomes ready.
-func (s *stack) diskShortage(ctx context.Context) (message string, isHalted bool) {
+// diskShortage returns a message for the user if a queue node lacks disk space, and otherwise "". cannotStart
+// means that most nodes keep exiting, so that the stack never becomes ready.
+func (s *stack) diskShortage(ctx context.Context) (message string, cannotStart bool) {
 	disks := make([]nodeDisk, s.plan.cluster.Nodes)
 	for i := range disks {
 		disks[i] = fetchNodeDisk(ctx, s.plan.address(queueName(i), "admin"))
@@ -38,40 +35,40 @@ func (s *stack) diskShortage(ctx context.Context) (message string, isHalted bool
 		!slices.ContainsFunc(disks, func(d nodeDisk) bool { return d.keepsExiting }) {
 		return "", false
 	}
-	message, isHalted = describeShortage(disks)
+	message, cannotStart = describeShortage(disks)
 	for _, name := range []string{"QUEUE_DISK_REFUSE_PERCENT", "QUEUE_DISK_HANDOVER_PERCENT"} {
 		if value := s.plan.environ[name]; value != "" && message != "" {
 			message += fmt.Sprintf(" (%s=%s is set)", name, value)
 		}
 	}
-	return message, isHalted
+	return message, cannotStart
 }
 
-func describeShortage(disks []nodeDisk) (message string, isHalted bool) {
+func describeShortage(disks []nodeDisk) (message string, cannotStart bool) {
 	var fullest nodeDisk
-	haltedCount := 0
+	exitingCount := 0
 	for _, d := range disks {
 		if d.level > fullest.level {
 			fullest = d
 		}
-		if d.level >= diskLevelHalted || d.keepsExiting {
-			haltedCount++
+		if d.keepsExiting {
+			exitingCount++
 		}
 	}
 	if fullest.level == 0 {
 		return "", false
 	}
-	isHalted = fullest.level >= diskLevelHalted && haltedCount > len(disks)/2
+	cannotStart = exitingCount > len(disks)/2
 	effect := "rejects async calls, job runs and new data"
-	if isHalted {
-		effect = "cannot store anything"
+	if cannotStart {
+		effect = "cannot start"
 	}
 	if fullest.shortfallBytes == 0 { // a node of an earlier release reports no sizes
 		return fmt.Sprintf("the disk that holds %s is nearly full, so SlimFaas %s. Free space on that disk",
-			fullest.dir, effect), isHalted
+			fullest.dir, effect), cannotStart
 	}
 	return fmt.Sprintf("the disk that holds %s has only %s free, so SlimFaas %s. Free at least %s more on that disk",
-		fullest.dir, formatSpace(fullest.freeBytes), effect, formatSpace(fullest.shortfallBytes)), isHalted
+		fullest.dir, formatSpace(fullest.freeBytes), effect, formatSpace(fullest.shortfallBytes)), cannotStart
 }
 
 // formatSpace rounds up, as df does, so that freeing the printed amount is enough.
@@ -121,11 +118,11 @@ func parseNodeDisk(metrics io.Reader) nodeDisk {
 // stack cannot become ready, it aborts the start. A container keeps running instead: it becomes ready once
 // there is space, whereas nobody may be there to start it again.
 func (s *stack) checkDiskAtStart(ctx context.Context, wasLogged bool) (isLogged bool) {
-	message, isHalted := s.diskShortage(ctx)
+	message, cannotStart := s.diskShortage(ctx)
 	switch {
 	case message == "":
 		return wasLogged
-	case isHalted && s.opts.DockerDriverDir == "":
+	case cannotStart && s.opts.DockerDriverDir == "":
 		s.startupMonitor.abortStart(fmt.Errorf("%s, then try again", message))
 	case !wasLogged:
 		s.opts.Log.Warn("not enough disk space", "detail", message)

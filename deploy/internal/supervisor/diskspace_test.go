@@ -15,18 +15,24 @@ import (
 func TestDiskShortageAtStart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		levels                 []int
+		levels, exiting        []int
 		dockerDriverDir        string
 		isForming              bool
 		wantWarning, wantAbort bool
 	}{
-		"enough space":          {levels: []int{0}},
-		"calls are rejected":    {levels: []int{2}, wantWarning: true},
-		"halted":                {levels: []int{3}, wantAbort: true},
-		"halted in a container": {levels: []int{3}, dockerDriverDir: "/driver", wantWarning: true},
-		"minority halted":       {levels: []int{3, 1, 0}, wantWarning: true},
-		"cluster is forming":    {levels: []int{3, 3, 3}, isForming: true},
-		"majority halted":       {levels: []int{3, 0, 3}, wantAbort: true},
+		"enough space":       {levels: []int{0}},
+		"calls are rejected": {levels: []int{2}, wantWarning: true},
+		"full":               {levels: []int{3}, wantWarning: true},
+		"all full":           {levels: []int{3, 3, 3}, wantWarning: true},
+		"cluster is forming": {levels: []int{3, 3, 3}, isForming: true},
+		"minority exits":     {levels: []int{3, 3, 0}, exiting: []int{2}, wantWarning: true},
+		"majority exits":     {levels: []int{3, 0, 0}, exiting: []int{1, 2}, wantAbort: true},
+		"majority exits in a container": {
+			levels:          []int{3, 0, 0},
+			exiting:         []int{1, 2},
+			dockerDriverDir: "/driver",
+			wantWarning:     true,
+		},
 	} {
 		var log strings.Builder
 		var cause error
@@ -36,6 +42,9 @@ func TestDiskShortageAtStart(t *testing.T) {
 			startupMonitor: newStartupMonitor(nil, "", func(err error) { cause = err }),
 		}
 		s.plan.cluster.Nodes = len(c.levels)
+		for _, i := range c.exiting {
+			s.startupMonitor.failureCount[queueName(i)] = 2
+		}
 		for i, level := range c.levels {
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				fmt.Fprintf(w, "slimfaas_queue_disk_free_bytes 5.24288e+08\nslimfaas_queue_disk_level %d\n"+
