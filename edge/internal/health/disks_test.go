@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +30,29 @@ func TestDiskWarningFollowsEffectiveLimit(t *testing.T) {
 		}
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%g%% of %g%%: %q, want %q", c.used, c.limit, got, c.want)
+		}
+	}
+}
+
+func TestSchedulesDoNotPassWhileQueueLacksSpace(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		rejecting []string
+		wantPass  bool
+	}{
+		{nil, true},
+		{[]string{"follower-1"}, true},
+		{[]string{"leader"}, false},
+		{[]string{"follower-1", "follower-2"}, false},
+	} {
+		in := &Installation{QueueLeader: "leader", Schedules: &wire.ScheduleReport{Count: 1}}
+		for _, name := range []string{"leader", "follower-1", "follower-2"} {
+			status := &wire.ProcessStatus{Disk: &wire.DiskStatus{Rejecting: slices.Contains(c.rejecting, name)}}
+			in.Processes = append(in.Processes, Process{Program: QueueNode, Name: name, Status: status})
+		}
+		check := checkSchedules(in, time.Time{})
+		if got := strings.Contains(check.Summary, "none failing"); got != c.wantPass {
+			t.Errorf("with full disks on %v, check = %+v, want it to pass: %t", c.rejecting, check, c.wantPass)
 		}
 	}
 }

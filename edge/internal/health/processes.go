@@ -82,6 +82,25 @@ func checkDisks(in *Installation, _ time.Time) Check {
 	return check
 }
 
+// rejectsNewWork reports whether the queue's leader, or so many nodes that the rest is no majority, lack disk space.
+func (in *Installation) rejectsNewWork() bool {
+	nodeCount, rejectingCount := 0, 0
+	for _, p := range in.Processes {
+		if p.Program != QueueNode {
+			continue
+		}
+		nodeCount++
+		if !p.Status.GetDisk().GetRejecting() {
+			continue
+		}
+		if p.Name == in.QueueLeader {
+			return true
+		}
+		rejectingCount++
+	}
+	return rejectingCount > 0 && 2*rejectingCount >= nodeCount
+}
+
 // roundUsage rounds a percentage so that the rest to 100 keeps two digits: 85, 96.5, 99.93. All limits of a
 // large disk are close to 100.
 func roundUsage(percent float64) float64 {

@@ -91,6 +91,8 @@ func checkSchedules(in *Installation, _ time.Time) Check {
 		check.Unchecked = []string{"The queue has not received the list of functions from a scaler."}
 	case in.Schedules.GetCount() == 0:
 		check.Summary = "none defined"
+	case in.rejectsNewWork(): // the queue reports a schedule only once its work has waited for some minutes
+		check.Unchecked = []string{"Scheduled runs and calls wait until the queue has disk space."}
 	default:
 		check.Summary = fmt.Sprintf("%d defined, none failing", in.Schedules.GetCount())
 	}
