@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"os"
@@ -38,13 +39,14 @@ func TestDataWritesReportFullDisk(t *testing.T) {
 			fillerSize += bytesToFill
 			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, fillerSize))
 		}
-		if got := data.Do("DELETE sets/other", ""); !strings.Contains(got.Body, "the disk of queue node queue-0 is") {
+		if got := data.Do("POST sets/"+rand.Text(), "x"); !strings.Contains(got.Body, "Free or add disk space") {
 			return fmt.Errorf("%w: %v", harness.ErrConditionNotMet, got)
 		}
 		return nil
 	})
-	data.Expect("POST sets/counter/incr", "", http.StatusServiceUnavailable, "% full")
+	data.Expect("POST sets/counter/incr", "", http.StatusRequestEntityTooLarge, "Free or add disk space")
 	data.Expect("GET sets/kept", "", http.StatusOK, "x")
+	data.Expect("DELETE sets/kept", "", http.StatusNoContent, "")
 
 	harness.Must(t, filler.Truncate(0))
 	c.Eventually(30*time.Second, "writes work again", func() error {

@@ -33,9 +33,15 @@ func mustRun(t *testing.T, name string, args ...string) {
 	}
 }
 
-// mountNodeDisks mounts a separate file system for each queue node under a new state directory, which it
-// returns. The file systems are unmounted after the stack has stopped.
+// mountNodeDisks is mountDisks for three queue nodes.
 func mountNodeDisks(t *testing.T, megabytes int) (stateDir string) {
+	t.Helper()
+	return mountDisks(t, 3, megabytes)
+}
+
+// mountDisks mounts a separate file system for each queue node under a new state directory, which it
+// returns. The file systems are unmounted after the stack has stopped.
+func mountDisks(t *testing.T, nodeCount, megabytes int) (stateDir string) {
 	t.Helper()
 	testkit.NeedRoot(t, "mkfs.ext4", "mount", "umount", "fsfreeze")
 	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
@@ -44,7 +50,7 @@ func mountNodeDisks(t *testing.T, megabytes int) (stateDir string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(stateDir) })
-	for n := range 3 {
+	for n := range nodeCount {
 		image := filepath.Join(stateDir, fmt.Sprintf("disk-%d", n))
 		mountPoint := filepath.Join(stateDir, fmt.Sprintf("queue-%d", n))
 		if err := os.MkdirAll(mountPoint, 0o700); err != nil {
