@@ -41,8 +41,8 @@ func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 }
 
 // movePayloads copies the payloads of the entries up to upTo into the state, whose snapshot must include these entries.
-// If a second copy of the log's payloads would raise the disk's level, it copies one segment at a time, and deletes each
-// before the next. It fails with disk.ErrNoRoom if even one does not fit.
+// If a second copy of the log's payloads would raise the disk's level, it copies one segment at a time, and deletes
+// each before the next. It fails with disk.ErrNoRoom if even one does not fit.
 func (n *Node) movePayloads(upTo uint64) error {
 	for n.lifetime.Err() == nil {
 		firstReferenced, referencedBytes, err := n.store.FirstReferenceAndTotalBytes()
