@@ -5943,8 +5943,11 @@ type AccessSettings struct {
 	// relayed_past_rules names the functions whose private path or API key a request has passed because a replica relayed it.
 	RelayedPastRules []string     `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
 	ProxyNames       []*ProxyName `protobuf:"bytes,7,rep,name=proxy_names,json=proxyNames,proto3" json:"proxy_names,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// untrusted_local_proxy is a loopback address that is no trusted proxy, and has recently forwarded the request of
+	// another machine.
+	UntrustedLocalProxy string `protobuf:"bytes,8,opt,name=untrusted_local_proxy,json=untrustedLocalProxy,proto3" json:"untrusted_local_proxy,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *AccessSettings) Reset() {
@@ -6031,6 +6034,13 @@ func (x *AccessSettings) GetProxyNames() []*ProxyName {
 		return x.ProxyNames
 	}
 	return nil
+}
+
+func (x *AccessSettings) GetUntrustedLocalProxy() string {
+	if x != nil {
+		return x.UntrustedLocalProxy
+	}
+	return ""
 }
 
 // ProxyName is a DNS name in EDGE_TRUSTED_PROXIES, as one edge resolves it.
@@ -12202,7 +12212,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"DiskStatus\x12!\n" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
-	"\trejecting\x18\x03 \x01(\bR\trejecting\"\xdb\x02\n" +
+	"\trejecting\x18\x03 \x01(\bR\trejecting\"\x8f\x03\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -12214,7 +12224,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x12,\n" +
 	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\x127\n" +
 	"\vproxy_names\x18\a \x03(\v2\x16.slimfaas.v1.ProxyNameR\n" +
-	"proxyNames\"\x80\x01\n" +
+	"proxyNames\x122\n" +
+	"\x15untrusted_local_proxy\x18\b \x01(\tR\x13untrustedLocalProxy\"\x80\x01\n" +
 	"\tProxyName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +
