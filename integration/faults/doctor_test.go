@@ -104,8 +104,9 @@ func TestDoctorFollowsALaptopStack(t *testing.T) {
 	})
 	waitForDoctor(t, c, 0)
 
-	// The edge examines the first request of a connection for forwarding headers.
-	header := http.Header{"X-Forwarded-For": {"192.0.2.7"}, "Connection": {"close"}}
+	// The edge examines the first request of a connection for forwarding headers. One that names only loopback is no
+	// problem, because functions pass it on.
+	header := http.Header{"X-Forwarded-For": {"127.0.0.1"}, "Connection": {"close"}}
 	c.Eventually(time.Minute, "doctor names the certificates' expiry and the unsafe settings", func() error {
 		if _, _, err := c.Do(0, http.MethodGet, "/status-functions", header, nil); err != nil {
 			return err

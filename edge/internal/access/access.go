@@ -43,6 +43,10 @@ type Request struct {
 	PeerAddr netip.Addr
 	// ForwardedFor holds the values of X-Forwarded-For, in order.
 	ForwardedFor []string
+	// RealIP holds the values of X-Real-IP, and HasForwarded is true if there is a Forwarded header. They can only take
+	// permissions away.
+	RealIP       []string
+	HasForwarded bool
 	// HasForwardingHeaders is true if the request has any header that proxies add. Only NamedProxies needs it.
 	HasForwardingHeaders bool
 	// Host is the Host header.
@@ -67,8 +71,11 @@ type Caller struct {
 	Addr netip.Addr
 	// ViaTrustedProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
 	ViaTrustedProxy bool
-	// mayBeProxy is true if Addr forwards the request, and could be a named proxy that DNS does not show yet, or no
-	// longer. Its visitors must not get the permissions of its address.
+	// isLocalProxy is true if Addr is on loopback and no trusted proxy, and forwards the request of another
+	// machine. It may be a proxy that the configuration lacks, or a function that passes its caller's headers on.
+	isLocalProxy bool
+	// mayBeProxy is true if Addr forwards the request, and is a local proxy, or could be a named proxy that
+	// DNS does not show yet, or no longer. Its visitors must not get the permissions of its address.
 	mayBeProxy bool
 	// fromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
 	// permissions from its address, even if a function's replica has the same address.
@@ -92,11 +99,13 @@ type Caller struct {
 // of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
 // the edge, so that the Host header is the only sign that a request comes from that page. A loopback request
 // with any other host name is also marked fromWebPage. Otherwise it would get a replica's permissions on a
-// laptop, where replicas share the loopback address with the browser.
+// laptop, where replicas share the loopback address with the browser. The same holds for a loopback request that is
+// forwarded for another machine.
 func (r Rules) Identify(request Request) Caller {
 	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
-	if r.NamedProxies != nil && !caller.ViaTrustedProxy {
-		caller.mayBeProxy = request.HasForwardingHeaders
+	if !caller.ViaTrustedProxy {
+		caller.mayBeProxy = r.NamedProxies != nil && request.HasForwardingHeaders
+		caller.isLocalProxy = caller.Addr.IsLoopback() && isForwardedForOtherMachine(request)
 	}
 	caller.onInternalListener = request.OnInternalListener
 	caller.mayBeRelay = request.OnPort && !caller.ViaTrustedProxy && !r.hasProxyName(caller.Addr)
@@ -113,6 +122,10 @@ func (r Rules) Identify(request Request) Caller {
 	if caller.mayBeProxy && (isLoopback || r.hasProxyName(caller.Addr)) {
 		caller.fromWebPage = true // a replica has this address too, and must not lend its permissions
 		caller.mayBeRelay = false
+	}
+	if caller.isLocalProxy {
+		caller.mayBeProxy = true
+		caller.fromWebPage = true // for the same reason
 	}
 	if caller.fromWebPage || caller.mayBeProxy || !hostIsTrusted || !caller.Addr.IsValid() {
 		return caller
@@ -243,6 +256,9 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 			caller.Addr = parseForwardedAddr(entry)
 			if !r.TrustsProxy(caller.Addr) {
 				caller.mayBeProxy = r.NamedProxies != nil && (hasMoreEntries || i > 0)
+				if caller.Addr.IsLoopback() { // the entries before its own are what it has sent to the trusted proxy
+					caller.isLocalProxy = namesOtherMachine(line) || slices.ContainsFunc(values[:i], namesOtherMachine)
+				}
 				return caller
 			}
 		}

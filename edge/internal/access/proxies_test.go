@@ -69,3 +69,60 @@ func TestNamedProxyOutsideOfRequests(t *testing.T) {
 		t.Error("IsSharedAddress() of a named proxy = false, want it exempt from one caller's connection limit")
 	}
 }
+
+func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
+	t.Parallel()
+	const local, otherLocal, trusted = "127.0.0.1", "::1", "127.0.0.3"
+	rules := access.Rules{
+		TrustedProxies:    []netip.Prefix{netip.MustParsePrefix(trusted + "/32")},
+		InternalNetworks:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")},
+		OperatorsOnPublic: true,
+	}
+	for _, c := range []struct {
+		peer         string
+		forwardedFor []string
+		realIP       []string
+		hasForwarded bool
+		wantExternal bool
+	}{
+		{peer: local},
+		{peer: local, forwardedFor: []string{""}},
+		{peer: local, forwardedFor: []string{"127.0.0.1,::1", "::ffff:127.0.0.1, [::1]:80, 127.0.0.2:80"}},
+		{peer: local, realIP: []string{"127.0.0.1"}},
+		{peer: local, forwardedFor: []string{"203.0.113.7"}, wantExternal: true},
+		{peer: otherLocal, forwardedFor: []string{"2001:db8::7"}, wantExternal: true},
+		{peer: local, forwardedFor: []string{"127.0.0.1, 192.168.1.7"}, wantExternal: true},
+		{peer: local, forwardedFor: []string{"203.0.113.7, 127.0.0.1"}, wantExternal: true},
+		{peer: local, forwardedFor: []string{"127.0.0.1", "203.0.113.7"}, wantExternal: true},
+		{peer: local, forwardedFor: []string{"unknown"}, wantExternal: true},
+		{peer: local, forwardedFor: []string{"127.0.0.1"}, realIP: []string{"203.0.113.7"}, wantExternal: true},
+		{peer: local, realIP: []string{"127.0.0.1", "203.0.113.7"}, wantExternal: true},
+		{peer: local, realIP: []string{"unix:"}, wantExternal: true},
+		{peer: local, hasForwarded: true, wantExternal: true},
+		{peer: trusted, forwardedFor: []string{"127.0.0.1"}, hasForwarded: true},
+		{peer: trusted, forwardedFor: []string{"127.0.0.1, 127.0.0.1"}},
+		{peer: trusted, forwardedFor: []string{"203.0.113.7, 127.0.0.1"}, wantExternal: true},
+		{peer: trusted, forwardedFor: []string{"203.0.113.7", "127.0.0.1"}, wantExternal: true},
+	} {
+		for _, onInternalListener := range []bool{false, true} {
+			caller := rules.Identify(access.Request{
+				PeerAddr:           netip.MustParseAddr(c.peer),
+				ForwardedFor:       c.forwardedFor,
+				RealIP:             c.realIP,
+				HasForwarded:       c.hasForwarded,
+				Host:               "localhost",
+				OnInternalListener: onInternalListener,
+			})
+			for name, got := range map[string]bool{
+				"not internal":               !caller.IsInternal(),
+				"no operator":                !caller.IsOperator(),
+				"without a replica's rights": caller.FromWebPage(),
+				"reported":                   rules.IsDemotedLocalProxy(&caller),
+			} {
+				if got != c.wantExternal {
+					t.Errorf("%+v, internal listener %t: %s = %t, want %t", c, onInternalListener, name, got, c.wantExternal)
+				}
+			}
+		}
+	}
+}

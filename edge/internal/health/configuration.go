@@ -75,7 +75,7 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 func checkSecurity(in *Installation, _ time.Time) Check {
 	edges, unchecked := in.reporting(Edge)
 	check := Check{Summary: "API keys are configured, and data and workers are restricted", Unchecked: unchecked}
-	check.Issues = relayIssues(edges)
+	check.Issues = append(relayIssues(edges), localProxyIssues(edges)...)
 	if len(in.DefaultCorsHosts) > 0 {
 		check.Notes = append(check.Notes, Issue{
 			Kind:     DefaultCors,
@@ -152,6 +152,7 @@ var unsafeSettings = map[Kind]struct{ label, textFormat, reason, remedy string }
 	NoTrustedProxy: {
 		"no trusted proxy", "No trusted proxy is configured on %s.",
 		"Behind an untrusted proxy, all callers appear under its address and share one caller's limits.",
-		"If that address is your reverse proxy or load balancer, add it to EDGE_TRUSTED_PROXIES.",
+		"If that address is your reverse proxy or load balancer, make it set X-Forwarded-For, " +
+			"and add it to EDGE_TRUSTED_PROXIES.",
 	},
 }

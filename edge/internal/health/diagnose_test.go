@@ -113,6 +113,11 @@ func TestDiagnose(t *testing.T) {
 			HasTrustedProxies: true,
 			UntrustedProxy:    "10.0.0.9",
 		}), "no-api-keys", "", ""},
+		"untrusted proxy on loopback": {withAccess(&wire.AccessSettings{
+			LoopbackOnly:        true,
+			UntrustedProxy:      "127.0.0.1",
+			UntrustedLocalProxy: "127.0.0.1",
+		}), "untrusted-local-proxy", "", "add 127.0.0.1 to EDGE_TRUSTED_PROXIES. For a function, drop X-Forwarded-For"},
 		"proxy by name": {withAccess(&wire.AccessSettings{
 			HasApiKeys: true,
 			ProxyNames: []*wire.ProxyName{

@@ -17,7 +17,7 @@ type callerIdentity struct {
 	caller          access.Caller
 }
 
-// identityInputs holds all that the access rules learn of a request without X-Forwarded-For, apart from its
+// identityInputs holds all that the access rules learn of a request without forwarding headers, apart from its
 // connection.
 type identityInputs struct{ host, fetchSite, origin, userAgent string }
 
@@ -27,6 +27,8 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	forwardedFor, fetchSite, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	request := access.Request{
 		ForwardedFor:       forwardedFor,
+		RealIP:             r.Header["X-Real-Ip"],
+		HasForwarded:       r.Header["Forwarded"] != nil,
 		Host:               r.Host,
 		FetchSite:          firstValue(fetchSite),
 		Origin:             firstValue(origin),
@@ -39,7 +41,8 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	inputs := identityInputs{request.Host, request.FetchSite, request.Origin, request.UserAgent}
 	rules := a.AccessRules
 	request.HasForwardingHeaders = rules.NamedProxies != nil && findForwardingHeader(r) != ""
-	isCacheable := len(forwardedFor) == 0 && !request.HasForwardingHeaders
+	namesClient := len(forwardedFor) > 0 || len(request.RealIP) > 0 || request.HasForwarded
+	isCacheable := !namesClient && !request.HasForwardingHeaders
 	if info.strictOriginsExemption.host != "" { // annotations allow this host name for this route only, so do not cache
 		rules.EdgeHostNames = []string{info.strictOriginsExemption.host}
 		isCacheable = false
@@ -65,6 +68,9 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	identity.mayBePublicHost = identity.isEdgeHost && mayBePublicHost(r.Host)
 	if !isFromRelay {
 		a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
+		if rules.IsDemotedLocalProxy(&identity.caller) {
+			a.proxyWarner.localProxy.Store(&proxySighting{addr: identity.caller.Addr, at: info.ReceivedAt})
+		}
 	}
 	if isCacheable && connCache != nil {
 		connCache.Store(identity)
