@@ -26,11 +26,11 @@ type portForwarder struct {
 
 // listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
 // Node 18, resolve localhost only to ::1. It returns nil and no error if no forwarder is needed, because the
-// machine has no IPv6 or the edge is bound to neither an IPv4 loopback address nor 0.0.0.0.
+// machine has no IPv6 or the edge is not bound to an IPv4 loopback address.
 func listenIPv6Loopback(edgeAddress string) (*portForwarder, error) {
 	addr, err := netip.ParseAddrPort(edgeAddress)
-	if err != nil || (!addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified()) || !addr.Addr().Is4() {
-		return nil, nil // an address without a host, such as ":80", already includes ::1
+	if err != nil || !addr.Addr().IsLoopback() || !addr.Addr().Is4() {
+		return nil, nil // Go's listeners on ":80" and "0.0.0.0:80" already include ::1
 	}
 	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})
 	switch {

@@ -39,9 +39,8 @@ func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 	if _, err := listenIPv6Loopback(address); err == nil || !strings.Contains(err.Error(), "another program") {
 		t.Errorf("listenIPv6Loopback() on a taken port: error = %v, want it to mention another program", err)
 	}
-	// An edge that is not bound to a loopback or wildcard IPv4 address needs no forwarder, so both results
-	// are nil.
-	for _, edgeAddress := range []string{":30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
+	// An edge that is not bound to an IPv4 loopback address needs no forwarder, so both results are nil.
+	for _, edgeAddress := range []string{":30021", "0.0.0.0:30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
 		if other, err := listenIPv6Loopback(edgeAddress); other != nil || err != nil {
 			t.Errorf("listenIPv6Loopback(%q) = %v, %v, want nil, nil", edgeAddress, other, err)
 		}
