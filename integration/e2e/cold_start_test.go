@@ -48,7 +48,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			})
 		}
 
-		browserHeader := http.Header{"Accept": {"text/html"}}
+		browserHeader := http.Header{"Accept": {"text/html"}, "Upgrade-Insecure-Requests": {"1"}}
 		status, respHeader, body, elapsed := send("GET", "/function/paged/", browserHeader, "")
 		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") {
 			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, elapsed)

@@ -43,7 +43,7 @@ func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
 			})
 		}
 		c.Eventually(20*time.Second, "a browser gets the page", func() error {
-			status, body, err := c.Do(0, "GET", "/function/lateroutes/x", http.Header{"Accept": {"text/html"}}, nil)
+			status, body, err := c.Do(0, "GET", "/function/lateroutes/x", http.Header{"Sec-Fetch-Mode": {"navigate"}}, nil)
 			if status == 404 {
 				t.Errorf("a browser sees that the routes are not up yet")
 			}

@@ -142,7 +142,9 @@ func edgePreferences(r *http.Request, info *httpapi.RequestInfo) httpapi.Prefere
 	if info.Function.Spec().ForwardPrefer {
 		return httpapi.Preferences{}
 	}
-	return httpapi.ParsePreferences(r.Header["Prefer"])
+	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
+	prefer.RespondAsync = prefer.RespondAsync && mayRespondAsync(r)
+	return prefer
 }
 
 func waitPolicyFor(r *http.Request, info *httpapi.RequestInfo, timeout time.Duration) waitPolicy {
@@ -151,7 +153,7 @@ func waitPolicyFor(r *http.Request, info *httpapi.RequestInfo, timeout time.Dura
 		callTimeout:     timeout,
 		maxWait:         timeout,
 		respondAsync:    prefer.RespondAsync,
-		showWaitingPage: info.Function.Spec().WaitingPage && httpapi.WantsHTMLPage(r),
+		showWaitingPage: info.Function.Spec().WaitingPage && wantsWaitingPage(r),
 	}
 	switch {
 	case prefer.HasWait:
@@ -255,7 +257,7 @@ func (h *Handler) handleNoReplica(
 		return
 	}
 	isHeldBack := info.Function.GroupHolder() != "" || len(info.Function.DrainingReplicas()) > 0
-	if isEventSource(r) && (errors.Is(err, replica.ErrPaused) || (isNotReady && isHeldBack)) {
+	if mayDeferEventSource(r) && (errors.Is(err, replica.ErrPaused) || (isNotReady && isHeldBack)) {
 		deferEventSource(w, r)
 		return
 	}
@@ -326,7 +328,7 @@ func (h *Handler) serveWithoutWake(
 	if !ok {
 		lease, ok = info.Function.TryLeaseNested(nestedOrigin(r, info))
 	}
-	if !ok && isEventSource(r) && info.Function.CanStart() {
+	if !ok && mayDeferEventSource(r) && info.Function.CanStart() {
 		deferEventSource(w, r)
 		return
 	}

@@ -11,13 +11,18 @@ func isEventSource(r *http.Request) bool {
 		r.Header.Get("Cache-Control") == "no-cache"
 }
 
+// mayDeferEventSource reports whether a request may get the empty stream of deferEventSource instead of an error.
+func mayDeferEventSource(r *http.Request) bool { return isEventSource(r) && !isForwardAuth(r) }
+
 // deferEventSource makes an EventSource try again later. It reconnects after the end of a stream or a network error,
 // but gives up permanently after an error status or a response that CORS forbids it to read.
+//
+// Only the application knows which origins it allows, so this response, which has no content, allows all of them. A
+// network error would not do: a proxy in front turns it into an error status, and counts it against the edge.
 func deferEventSource(w http.ResponseWriter, r *http.Request) {
-	isAllowed := w.Header()["Access-Control-Allow-Origin"] != nil &&
-		(r.Header["Cookie"] == nil || w.Header()["Access-Control-Allow-Credentials"] != nil)
-	if r.Header["Origin"] != nil && !isAllowed {
-		panic(http.ErrAbortHandler) // only the application knows which origins it allows
+	if origin := r.Header.Get("Origin"); origin != "" {
+		w.Header().Set("Access-Control-Allow-Origin", origin)
+		w.Header().Set("Access-Control-Allow-Credentials", "true")
 	}
 	w.Header().Set(headerAsleep, "true")
 	w.Header().Set("Cache-Control", "no-store")

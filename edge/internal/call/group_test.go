@@ -63,7 +63,7 @@ func TestOnlyTheHolderIsRefusedAnotherMember(t *testing.T) {
 		info := &httpapi.RequestInfo{}
 		info.Function, _ = set.Get("speech")
 		info.Caller.Addr = netip.MustParseAddr(test.caller)
-		r := httptest.NewRequest(http.MethodGet, "/", nil)
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
 		r.Header.Set("Prefer", test.prefer)
 		w := httptest.NewRecorder()
 		handler := Handler{

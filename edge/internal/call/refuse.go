@@ -113,7 +113,7 @@ const headerAsleep = "SlimFaas-Asleep"
 // writeAsleepResponse responds to a request that must not wake its function, when the function has no ready
 // replica. If the function is able to start, requests that its annotations identify as uptime monitors get a
 // success status. All other requests get 503, so that crawlers and caches do not store this response as the
-// function's content.
+// function's content, and proxies do not take it for a login.
 func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function, path string) {
 	// status is the success status for an uptime monitor, or 0 for any other request.
 	status := f.Spec().AsleepStatusFor(r.Method, path, r.UserAgent())
@@ -123,7 +123,7 @@ func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Func
 		title = "Function is not ready yet"
 		message = " is starting.\n"
 	}
-	if status == 0 || !f.CanStart() {
+	if status == 0 || !f.CanStart() || isForwardAuth(r) {
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable,
 			Type:   "urn:slimfaas:asleep",

@@ -30,10 +30,21 @@ var (
 	waitingPageStyle string
 
 	waitingPageScriptHash = sha256.Sum256([]byte(waitingPageScript))
-	// waitingPagePolicy lets no other script run, also in a custom page.
+	// waitingPagePolicy lets no other script run, also in a custom page. It omits frame-ancestors, so that a frame can
+	// show the page and reload it.
 	waitingPagePolicy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; " +
-		"frame-ancestors 'none'; script-src 'sha256-" + base64.StdEncoding.EncodeToString(waitingPageScriptHash[:]) + "'"
+		"script-src 'sha256-" + base64.StdEncoding.EncodeToString(waitingPageScriptHash[:]) + "'"
 )
+
+// wantsWaitingPage reports whether a window or a frame loads the response itself. A service worker that fetches a
+// navigation, or has it preloaded, could store the waiting page and show it instead of the application.
+func wantsWaitingPage(r *http.Request) bool {
+	if r.Method != http.MethodGet || r.Header["Upgrade"] != nil || !httpapi.IsNavigation(r.Header) {
+		return false
+	}
+	isForServiceWorker := r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Header["Service-Worker-Navigation-Preload"] != nil
+	return !isForServiceWorker
+}
 
 // WaitingPage renders the page that browsers get while a function starts. The zero value renders the built-in
 // page.

@@ -61,6 +61,9 @@ func TestWaitingPage(t *testing.T) {
 	if got := w.Header().Get("Cache-Control"); got != "no-store" {
 		t.Errorf("Cache-Control = %q, want no-store", got)
 	}
+	if got := w.Header().Get("Content-Security-Policy"); strings.Contains(got, "frame-ancestors") {
+		t.Errorf("Content-Security-Policy = %q, want it to allow frames", got)
+	}
 	if got := w.Header().Get("Content-Type"); !strings.HasPrefix(got, "text/html") {
 		t.Errorf("Content-Type = %q, want text/html", got)
 	}
@@ -97,6 +100,35 @@ func TestWaitingPage(t *testing.T) {
 	for _, invalid := range []string{"{{if}}", "{{.Pods}}"} {
 		if err := loadTemplate(invalid); err == nil || !strings.Contains(err.Error(), "EDGE_WAITING_PAGE_FILE") {
 			t.Errorf("ReadWaitingPage() of %q = %v, want an error that names EDGE_WAITING_PAGE_FILE", invalid, err)
+		}
+	}
+}
+
+func TestOnlyWindowsAndFramesWantWaitingPage(t *testing.T) {
+	t.Parallel()
+	const html, navigate = "Accept: text/html", "Sec-Fetch-Mode: navigate"
+	for name, c := range map[string]struct {
+		method  string
+		headers []string
+		want    bool
+	}{
+		"window":                 {"GET", []string{html, navigate, "Sec-Fetch-Dest: document"}, true},
+		"frame":                  {"GET", []string{html, navigate, "Sec-Fetch-Dest: iframe"}, true},
+		"window over plain HTTP": {"GET", []string{html, "Upgrade-Insecure-Requests: 1"}, true},
+		"form":                   {"POST", []string{html, navigate, "Sec-Fetch-Dest: document"}, false},
+		"service worker":         {"GET", []string{html, navigate, "Sec-Fetch-Dest: empty"}, false},
+		"preload for a worker":   {"GET", []string{html, navigate, "Service-Worker-Navigation-Preload: true"}, false},
+		"script":                 {"GET", []string{html, "Sec-Fetch-Mode: cors"}, false},
+		"script over plain HTTP": {"GET", []string{html}, false},
+		"WebSocket":              {"GET", []string{html, navigate, "Upgrade: websocket"}, false},
+	} {
+		r := httptest.NewRequest(c.method, "/", nil)
+		for _, line := range c.headers {
+			key, value, _ := strings.Cut(line, ": ")
+			r.Header.Set(key, value)
+		}
+		if got := wantsWaitingPage(r); got != c.want {
+			t.Errorf("wantsWaitingPage() of a %s = %t, want %t", name, got, c.want)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (a *API) CheckDataOrigin(w http.ResponseWriter, r *http.Request, info *Requ
 func isCrossOrigin(r *http.Request, info *RequestInfo) bool {
 	fetchSite, origin := r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
 	if origin == "" {
-		return (fetchSite == "cross-site" || fetchSite == "same-site") && !isNavigation(r.Header)
+		return (fetchSite == "cross-site" || fetchSite == "same-site") && !IsNavigation(r.Header)
 	}
 	if fetchSite == "same-origin" || isSameOrigin(r) {
 		return false

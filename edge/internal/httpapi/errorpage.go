@@ -38,7 +38,7 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 		return problem.Render(w.ResponseWriter, p)
 	}
 	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
-	if !isNavigation(w.requestHeader) {
+	if !IsNavigation(w.requestHeader) {
 		if w.addsStreamFields {
 			return problem.Encode(streams.WithErrorFields(p)), true
 		}
@@ -50,11 +50,11 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 	return renderErrorPage(p, w.linksToOutput), true
 }
 
-// isNavigation reports whether a browser will show the response as a document.
+// IsNavigation reports whether a browser will show the response as a document.
 //
 // Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere, a navigation is recognized
 // by Upgrade-Insecure-Requests. Accept alone would not do: Java's HttpURLConnection asks for text/html.
-func isNavigation(header http.Header) bool {
+func IsNavigation(header http.Header) bool {
 	if mode := header.Get("Sec-Fetch-Mode"); mode != "" {
 		return mode == "navigate"
 	}

@@ -69,6 +69,25 @@ func TestOwnErrorsCarryGRPCStatus(t *testing.T) {
 	}
 }
 
+// A proxy that asks a login service passes on the visitor's Content-Type, and would take a gRPC error's 200 for a yes.
+func TestGETGetsNoGRPCStatus(t *testing.T) {
+	t.Parallel()
+	e := edgetest.Start(t, edgetest.Config{})
+	transport := &http.Transport{Protocols: &http.Protocols{}}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+e.Addr+"/function/app/verify", nil)
+	request.Header = http.Header{"Content-Type": {"application/grpc"}, "Prefer": {"wait=0"}}
+	resp, err := transport.RoundTrip(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("status of a GET to a sleeping function = %d, want 503", resp.StatusCode)
+	}
+}
+
 func TestDefaultSizeLimitEndsWithGRPCResponse(t *testing.T) {
 	t.Parallel()
 	const bodyBytes = 3 << 20 // the test edge's limit is 1 MiB

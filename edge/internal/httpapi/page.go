@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// WantsHTMLPage reports whether the response will be shown in a browser window.
+// WantsHTMLPage reports whether a GET asks for HTML, and is not known to come from a script.
 func WantsHTMLPage(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.Header.Get("Upgrade") != "" {
 		return false

@@ -18,7 +18,8 @@ import (
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
 // the response. It returns nil if it has already responded.
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
-	if grpcwire.IsCall(r) {
+	// A gRPC error has the HTTP status 200, which a proxy that asks a login service with GET would take for a yes.
+	if r.Method == http.MethodPost && grpcwire.IsCall(r) {
 		info.writer.useGRPC()
 	}
 	onInternalListener := info.OnInternalListener

@@ -178,7 +178,7 @@ func TestHTTPPortShowsWaitingPage(t *testing.T) {
 	responses := bufio.NewReader(c)
 	browse := func(status int, fragment string) {
 		t.Helper()
-		_, _ = io.WriteString(c, "GET /cart HTTP/1.1\r\nHost: localhost\r\nAccept: text/html\r\n\r\n")
+		_, _ = io.WriteString(c, "GET /cart HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Mode: navigate\r\n\r\n")
 		resp, err := http.ReadResponse(responses, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -157,6 +157,7 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 // writeAccepted responds to a call that the queue has stored durably.
 func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call message.Receipt) {
 	w.Header()[message.HeaderCallID] = []string{call.ID}
+	w.Header().Set("Cache-Control", "no-store") // a cache in front would acknowledge later calls without storing them
 	httpapi.ConfirmOrderingKey(w, r)
 	if call.IsDuplicate {
 		httpapi.MarkDuplicate(w)

@@ -54,6 +54,9 @@ func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 		if w.Body.Len() != 0 {
 			t.Fatalf("%s: body = %q, want none", method, w.Body)
 		}
+		if got := w.Header().Get("Cache-Control"); got != "no-store" {
+			t.Errorf("%s: Cache-Control = %q, want no-store", method, got)
+		}
 		got := fx.EnqueuedRequests[len(fx.EnqueuedRequests)-1]
 		if got.GetMethod() != method || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=%20" ||
 			string(got.GetBody()) != "the body" {
