@@ -8,10 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/integration/internal/docpage"
+	"github.com/slimfaas/slimfaas/integration/internal/nginx"
 	"github.com/slimfaas/slimfaas/integration/proxies"
 )
 
-// proxyExample describes how to run one example from deploy/proxies in front of an edge.
+// proxyExample describes how to run one example from deploy/proxies or the manual in front of an edge.
 type proxyExample struct {
 	program     string // name of the proxy's executable
 	installHint string // installation hint, shown when the test is skipped
@@ -22,13 +24,17 @@ type proxyExample struct {
 
 var proxyExamples = map[string]proxyExample{
 	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edgeAddr, port string) {
-		startNginx(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edgeAddr))
+		nginx.Start(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edgeAddr))
 	}},
 	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edgeAddr, port string) {
-		options := "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates and no fixed admin port
-		file := writeFile(t, dir, "Caddyfile", options+
+		startCaddy(t, binary, dir,
 			readExample(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edgeAddr))
-		proxies.Start(t, binary, "run", "--adapter", "caddyfile", "--config", file)
+	}},
+	"HAProxy": {"haproxy", "apt-get install haproxy", func(t *testing.T, binary, dir, edgeAddr, port string) {
+		example := docpage.Blocks(t, "../../docs/operations/scale-the-edges.md", "## Behind HAProxy", "text")[0]
+		startHAProxy(t, binary, dir, replaceAll(t, example, "bind :80", "bind :"+port,
+			"192.0.2.10:5000", edgeAddr, "192.0.2.11:5000", edgeAddr,
+			"inter 1s", "inter 1h")) // this is also the timeout of a check, which a busy machine could miss
 	}},
 	"Traefik": {"traefik", "conda-forge has it", func(t *testing.T, binary, dir, edgeAddr, port string) {
 		routes := writeFile(t, dir, "slimfaas.yaml", readExample(t, "traefik.yaml", "127.0.0.1:5000", edgeAddr))
@@ -37,7 +43,7 @@ var proxyExamples = map[string]proxyExample{
 		proxies.Start(t, binary, "--configFile="+file)
 	}},
 	"ingress-nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edgeAddr, port string) {
-		startNginx(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edgeAddr, port))
+		nginx.Start(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edgeAddr, port))
 	}},
 }
 
@@ -49,12 +55,29 @@ func readExample(t *testing.T, name string, replacements ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return replaceAll(t, string(raw), replacements...)
+}
+
+// replaceAll applies replacements to an example as readExample does.
+func replaceAll(t *testing.T, example string, replacements ...string) string {
+	t.Helper()
 	for i := 0; i < len(replacements); i += 2 {
-		if !strings.Contains(string(raw), replacements[i]) {
-			t.Fatalf("deploy/proxies/%s has no %s", name, replacements[i])
+		if !strings.Contains(example, replacements[i]) {
+			t.Fatalf("this example has no %s:\n%s", replacements[i], example)
 		}
 	}
-	return strings.NewReplacer(replacements...).Replace(string(raw))
+	return strings.NewReplacer(replacements...).Replace(example)
+}
+
+func startCaddy(t *testing.T, binary, dir, sites string) {
+	t.Helper()
+	const options = "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates and no fixed admin port
+	proxies.Start(t, binary, "run", "--adapter", "caddyfile", "--config", writeFile(t, dir, "Caddyfile", options+sites))
+}
+
+func startHAProxy(t *testing.T, binary, dir, sections string) {
+	t.Helper()
+	proxies.Start(t, binary, "-db", "-f", writeFile(t, dir, "haproxy.cfg", "global\n  maxconn 200\n"+sections))
 }
 
 func writeFile(t *testing.T, dir, name, text string) (path string) {
@@ -64,33 +87,6 @@ func writeFile(t *testing.T, dir, name, text string) (path string) {
 		t.Fatal(err)
 	}
 	return path
-}
-
-// nginxMainConfig is the main configuration file that includes the example's server block.
-const nginxMainConfig = `daemon off;
-%[3]serror_log stderr crit;
-pid %[1]s/nginx.pid;
-events { worker_connections 256; }
-http {
-  access_log off;
-  client_body_temp_path %[1]s/body;
-  proxy_temp_path %[1]s/proxy;
-  fastcgi_temp_path %[1]s/fastcgi;
-  uwsgi_temp_path %[1]s/uwsgi;
-  scgi_temp_path %[1]s/scgi;
-  include %[2]s;
-}
-`
-
-func startNginx(t *testing.T, binary, dir, serverBlock string) {
-	t.Helper()
-	user := ""
-	if os.Getuid() == 0 {
-		user = "user root;\n"
-	}
-	file := writeFile(t, dir, "nginx.conf",
-		fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", serverBlock), user))
-	proxies.Start(t, binary, "-c", file, "-p", dir)
 }
 
 // directiveByAnnotation maps the example's annotations to the directives that ingress-nginx generates. The

@@ -87,7 +87,8 @@ func (f *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer conn.Close()
-		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
+			"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n") // HAProxy checks it against testWebSocket's key
 		_, _ = io.Copy(conn, rw)
 	default:
 		_ = json.NewEncoder(out).Encode(echoedRequest{URI: r.RequestURI, Header: r.Header})
@@ -280,6 +281,9 @@ func (p proxyClient) runAllChecks(t *testing.T) {
 }
 
 func (p proxyClient) testCannotForgeInternalAddress(t *testing.T, _ string) {
+	if isOpenByManualsTest(t, p.address) {
+		t.Error("the manual's test reaches the private function, want it not to")
+	}
 	for _, forgedHeaders := range [][]string{
 		nil, {"X-Forwarded-For", "127.0.0.1"}, {"X-Forwarded-For", "127.0.0.2, 127.0.0.1"},
 		{"Forwarded", "for=127.0.0.1"}, {"X-Real-Ip", "127.0.0.1"},

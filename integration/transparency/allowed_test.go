@@ -154,7 +154,7 @@ var allowances = []allowance{
 		protection: "cold start over TCP", outcomes: `cut`,
 	},
 	{
-		difference: "A request with `Prefer: respond-async` is queued and gets 202 if no replica is ready.",
+		difference: "A request with `Prefer: respond-async`, other than GET and HEAD, is queued and gets 202 if no replica is ready.",
 		reason:     "The caller has asked for it. `SlimFaas/ForwardPrefer` leaves `Prefer` to the function.",
 		protection: "respond-async", outcomes: `202 complete`,
 	},

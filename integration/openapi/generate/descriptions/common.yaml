@@ -197,8 +197,8 @@ parameters:
     in: header
     text: >-
       `wait=N` limits the wait for a ready replica to N seconds. `respond-async` turns the request into an async
-      call if no replica is ready, either immediately or after `wait`. SlimFaas applies neither if the function sets
-      `SlimFaas/ForwardPrefer`.
+      call if no replica is ready, either immediately or after `wait`. It is ignored on GET and HEAD, and with
+      `X-Forwarded-Method`. SlimFaas applies neither if the function sets `SlimFaas/ForwardPrefer`.
   preferResults: {name: Prefer, in: header, text: "`return=representation` asks for the result of each delivery."}
   forwardCredentials:
     name: SlimFaas-Forward-Credentials
