@@ -50,8 +50,8 @@ func freePort(t *testing.T) string {
 	return port
 }
 
-// sendAsVisitor sends a request without a body. headers alternate between names and values, and may set Host. The status
-// is 0 if the request fails, and the body is then the error.
+// sendAsVisitor sends a request without a body. headers alternate between names and values, and may set Host. The
+// status is 0 if the request fails, and the body is then the error.
 func sendAsVisitor(t *testing.T, method, address, path string, headers ...string) (status int, body string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
@@ -256,7 +256,9 @@ func TestRemedyShutsProxiesThatHideVisitors(t *testing.T) {
 	for name, setup := range hidingSetups {
 		t.Run(name, func(t *testing.T) { s.checkShut(t, setup.remedied) })
 	}
-	sendAsVisitor(t, http.MethodGet, s.startFront(t, hidingSetups["bare proxy_pass"].remedied), "/", "X-Forwarded-For", externalIP)
+	// A visitor's own header must not make doctor advise trusting such a proxy.
+	address := s.startFront(t, hidingSetups["bare proxy_pass"].remedied)
+	sendAsVisitor(t, http.MethodGet, address, "/", "X-Forwarded-For", externalIP)
 	s.checkDoctor(t, false) // which also shows that local programs are still operators
 }
 
@@ -279,7 +281,8 @@ var relaySetups = map[string]frontSetup{
 			{source: "/stock", destination: "http://%s/function/closed/"}]}`, edgeAddr))
 		const noTelemetry = "NEXT_TELEMETRY_DISABLED=1"
 		next := dir + "/node_modules/.bin/next"
-		if output, err := exec.CommandContext(t.Context(), "env", noTelemetry, next, "build", dir).CombinedOutput(); err != nil {
+		build := exec.CommandContext(t.Context(), "env", noTelemetry, next, "build", dir)
+		if output, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("next build: %v\n%s", err, output)
 		}
 		proxies.Start(t, "env", noTelemetry, next, "start", dir, "--hostname", "127.0.0.1", "--port", port)
@@ -339,13 +342,13 @@ func TestLocalRelayStaysInternal(t *testing.T) {
 	}
 	s.checkDoctor(t, false)
 
-	_, edgePort, _ := net.SplitHostPort(s.edgeAddr)
+	directAddr := strings.Replace(s.edgeAddr, "127.0.0.1", externalIP, 1)
 	for _, name := range names {
 		want := http.StatusNotFound
 		if name == "drop" {
 			want = http.StatusOK
 		}
-		if got, _ := sendAsVisitor(t, http.MethodGet, net.JoinHostPort(externalIP, edgePort), "/function/"+name+"/stock"); got != want {
+		if got, _ := sendAsVisitor(t, http.MethodGet, directAddr, "/function/"+name+"/stock"); got != want {
 			t.Errorf("%s: status for a direct caller on the network = %d, want %d", name, got, want)
 		}
 	}

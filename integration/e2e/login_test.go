@@ -188,7 +188,8 @@ func (f loginFront) checkPaused(function string, unavailableStatus int) {
 func (f loginFront) putToSleep(function string) {
 	f.t.Helper()
 	f.cluster.Eventually(testkit.Deadline, function+" is asleep", func() error {
-		status, _, _ := f.cluster.Do(0, http.MethodGet, "/function/"+function+"/", http.Header{"User-Agent": {"UptimeRobot"}}, nil)
+		monitor := http.Header{"User-Agent": {"UptimeRobot"}}
+		status, _, _ := f.cluster.Do(0, http.MethodGet, "/function/"+function+"/", monitor, nil)
 		if status != http.StatusOK {
 			output, err := harness.RunEdgeClient(f.t, f.cluster.URL(0), "", "sleep", function)
 			return fmt.Errorf("a monitor got %d, and sleep says %q, %w", status, output, err)

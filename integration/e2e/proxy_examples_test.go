@@ -24,7 +24,8 @@ type proxyExample struct {
 
 var proxyExamples = map[string]proxyExample{
 	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edgeAddr, port string) {
-		nginx.Start(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edgeAddr))
+		nginx.Start(t, binary, dir,
+			readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edgeAddr))
 	}},
 	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edgeAddr, port string) {
 		startCaddy(t, binary, dir,

@@ -20,7 +20,8 @@ import (
 // heldApp starts to listen once the file in its argument exists. Its service worker stores every response.
 const heldApp = `
 const worker = (preloads) => ` + "`" + `
-  onactivate = (e) => e.waitUntil(Promise.all([clients.claim(), ${preloads} && registration.navigationPreload.enable()]));
+  onactivate = (e) => e.waitUntil(Promise.all([
+    clients.claim(), ${preloads} && registration.navigationPreload.enable()]));
   onfetch = (e) => e.respondWith(caches.open("pages").then(async (cache) => {
     const response = await cache.match(e.request) ?? await e.preloadResponse ?? await fetch(e.request);
     await cache.put(e.request, response.clone());
@@ -36,7 +37,8 @@ const server = require("http").createServer((request, response) => {
       "Access-Control-Allow-Credentials": "true",
     }).end("data: " + request.headers.cookie + "\n\n");
   } else {
-    response.writeHead(200, {"Content-Type": "text/html"}).end("the application<script>parent.postMessage('up', '*')</script>");
+    response.writeHead(200, {"Content-Type": "text/html"})
+      .end("the application<script>parent.postMessage('up', '*')</script>");
   }
 });
 const timer = setInterval(() => {
@@ -175,12 +177,15 @@ func checkServiceWorker(t *testing.T, b browser, apps proxiedApps, name string) 
 		return nil
 	})
 	page.waitFor("a link is followed", `(setTimeout(() => location.assign("/next")), true)`)
-	testkit.Eventually(t, waitTimeout, "the worker's request wakes the function", func() bool { return c.Replicas(name) > 0 })
+	testkit.Eventually(t, waitTimeout, "the worker's request wakes the function",
+		func() bool { return c.Replicas(name) > 0 })
 	// A window that asks later gets the page, so the worker would have got it by then too.
-	if body := getAsNavigation(t, "http://127.0.0.1:"+apps.port+"/", host, "document"); !strings.Contains(body, "waking up") {
+	body := getAsNavigation(t, "http://127.0.0.1:"+apps.port+"/", host, "document")
+	if !strings.Contains(body, "waking up") {
 		t.Fatalf("a window got %s, want the waiting page", body)
 	}
 	apps.letStart(t, name)
-	page.waitFor("the next page is the application's", `location.pathname === "/next" && `+jsPageContains("the application"))
+	page.waitFor("the next page is the application's",
+		`location.pathname === "/next" && `+jsPageContains("the application"))
 	page.waitFor("the worker has stored it", `caches.match("/next").then((r) => r.status === 200)`)
 }

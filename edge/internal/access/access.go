@@ -256,7 +256,7 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 			caller.Addr = parseForwardedAddr(entry)
 			if !r.TrustsProxy(caller.Addr) {
 				caller.mayBeProxy = r.NamedProxies != nil && (hasMoreEntries || i > 0)
-				if caller.Addr.IsLoopback() { // the entries before its own are what it has sent to the trusted proxy
+				if isLocalhost(caller.Addr) { // the entries before its own are what it has sent to the trusted proxy
 					caller.isLocalProxy = namesOtherMachine(line) || slices.ContainsFunc(values[:i], namesOtherMachine)
 				}
 				return caller

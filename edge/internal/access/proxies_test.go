@@ -101,7 +101,7 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 		{peer: local, hasForwarded: true, wantExternal: true},
 		{peer: trusted, forwardedFor: []string{"127.0.0.1"}, hasForwarded: true},
 		{peer: trusted, forwardedFor: []string{"127.0.0.1, 127.0.0.1"}},
-		{peer: trusted, forwardedFor: []string{"203.0.113.7, 127.0.0.1"}, wantExternal: true},
+		{peer: trusted, forwardedFor: []string{"203.0.113.7, ::1"}, wantExternal: true},
 		{peer: trusted, forwardedFor: []string{"203.0.113.7", "127.0.0.1"}, wantExternal: true},
 	} {
 		for _, onInternalListener := range []bool{false, true} {
