@@ -294,6 +294,14 @@ func ConnCache(r *http.Request) *atomic.Value {
 	return nil
 }
 
+// ConnOpenedAt returns when the connection of r was accepted, or the zero time if r was not received by a Server.
+func ConnOpenedAt(r *http.Request) time.Time {
+	if c := requestConn(r); c != nil {
+		return c.age.openedAt
+	}
+	return time.Time{}
+}
+
 type connKey struct{}
 
 // withConn stores the connection in the context that its requests derive from.

@@ -17,6 +17,9 @@ type Retirement struct {
 	MaxAgeHTTP2 time.Duration
 	// Exempts, if set, reports whether a request ties state to its connection, which is then kept until the shutdown.
 	Exempts func(*http.Request) bool
+	// Postpones, if set, reports whether this is a bad moment to reconnect. A connection is then retired for its age
+	// only once it has reached all of MaxAge or MaxAgeHTTP2.
+	Postpones func() bool
 }
 
 // RetireConns retires all present and future HTTP/1 connections with their next response. Call it some time before the
@@ -33,10 +36,18 @@ func (a connAge) exceeds(maxAge time.Duration, now time.Time) bool {
 	return maxAge > 0 && now.Sub(a.openedAt) >= maxAge-time.Duration(a.jitter*float64(maxAge/2))
 }
 
+// isDue reports whether a connection is to be retired for its age.
+func (r *Retirement) isDue(age connAge, maxAge time.Duration, now time.Time) bool {
+	if !age.exceeds(maxAge, now) {
+		return false
+	}
+	return now.Sub(age.openedAt) >= maxAge || r.Postpones == nil || !r.Postpones()
+}
+
 // mustRetire reports whether a response that begins now must be the last one of an HTTP/1 connection.
 func (s *Server) mustRetire(c *conn, now time.Time) bool {
 	rule := s.options.Retirement
-	return rule != nil && (s.isRetiring.Load() || c.age.exceeds(rule.MaxAge, now)) && !c.isExempt.Load()
+	return rule != nil && (s.isRetiring.Load() || rule.isDue(c.age, rule.MaxAge, now)) && !c.isExempt.Load()
 }
 
 // MustRetire reports whether a response that begins now must close the connection. An event loop must leave the
@@ -57,7 +68,7 @@ func (s *Server) withRetirement(w http.ResponseWriter, r *http.Request) http.Res
 		c.isExempt.Store(true)
 	}
 	if r.ProtoMajor == 2 {
-		if c.age.exceeds(rule.MaxAgeHTTP2, time.Now()) && !c.isExempt.Load() {
+		if rule.isDue(c.age, rule.MaxAgeHTTP2, time.Now()) && !c.isExempt.Load() {
 			w.Header().Set("Connection", "close") // net/http sends GOAWAY instead
 		}
 		return w

@@ -74,3 +74,22 @@ func TestHTTP2IsRetiredOnlyByItsOwnAge(t *testing.T) {
 		})
 	}
 }
+
+func TestRetirementIsPostponedOnlyUntilMaxAge(t *testing.T) {
+	t.Parallel()
+	age := connAge{openedAt: time.Now(), jitter: 1}
+	for _, c := range []struct {
+		age                time.Duration
+		postpones, wantDue bool
+	}{
+		{29 * time.Second, false, false},
+		{30 * time.Second, false, true},
+		{59 * time.Second, true, false},
+		{time.Minute, true, true},
+	} {
+		rule := Retirement{Postpones: func() bool { return c.postpones }}
+		if got := rule.isDue(age, time.Minute, age.openedAt.Add(c.age)); got != c.wantDue {
+			t.Errorf("isDue() after %v, with Postpones() = %t, is %t, want %t", c.age, c.postpones, got, c.wantDue)
+		}
+	}
+}

@@ -97,7 +97,7 @@ func (a *App) callerServerOptions() serve.Options {
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.
 		MaxHeaderBytes:        2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
 		SlidingWriteDeadlines: true,
-		Retirement:            options.Listen.retirement(),
+		Retirement:            a.retirement(),
 		WaitsForHijacked:      true,
 		// PeerSilence is the timeout for an unresponsive HTTP/2 peer.
 		PeerSilence: options.Sync.effectiveCallerIdleTimeout(),

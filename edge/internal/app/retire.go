@@ -15,10 +15,11 @@ import (
 const drainPollInterval = 50 * time.Millisecond
 
 // retirement returns the rule for the connections of callers.
-func (l *Listen) retirement() *serve.Retirement {
+func (a *App) retirement() *serve.Retirement {
 	return &serve.Retirement{
-		MaxAge:      l.MaxConnectionAge,
-		MaxAgeHTTP2: l.MaxConnectionAgeHTTP2,
+		MaxAge:      a.options.Listen.MaxConnectionAge,
+		MaxAgeHTTP2: a.options.Listen.MaxConnectionAgeHTTP2,
+		Postpones:   a.functions.AwaitsNewAddress, // a publisher's new connection would be held
 		Exempts:     func(r *http.Request) bool { return header.HasConnectionLogin(r.Header) },
 	}
 }

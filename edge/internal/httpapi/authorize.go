@@ -2,12 +2,14 @@ package httpapi
 
 import (
 	"net/http"
+	"net/netip"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
@@ -88,8 +90,19 @@ func (a *API) AwaitAddress(r *http.Request, info *RequestInfo) bool {
 	if info.hasAwaitedAddress {
 		return false
 	}
-	info.hasAwaitedAddress = a.addressWaiter.Wait(r.Context(), a.Functions, &info.Caller)
+	switch {
+	case info.Action(r.Method) != access.Publish:
+		info.hasAwaitedAddress = a.addressWaiter.Wait(r.Context(), a.Functions, &info.Caller)
+	case !a.isGateway(info.Caller.Addr):
+		info.hasAwaitedAddress = a.addressWaiter.WaitForPublisher(r.Context(), a.Functions, &info.Caller,
+			serve.ConnOpenedAt(r))
+	}
 	return info.hasAwaitedAddress
+}
+
+// isGateway reports whether addr is known to be that of the container's host.
+func (a *API) isGateway(addr netip.Addr) bool {
+	return a.AccessRules.OperatorGateway != nil && addr == a.AccessRules.OperatorGateway()
 }
 
 // bindFunction makes the request a call of f.

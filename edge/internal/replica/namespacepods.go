@@ -22,6 +22,17 @@ func indexAddresses(identity *wire.Identity) map[netip.Addr]int64 {
 	return index
 }
 
+// runningPods returns the addresses that a record lists for the pods of its namespace. It leaves out stopping pods,
+// whose addresses are about to be reassigned.
+func runningPods(rec *wire.FunctionRecord) (addresses []netip.Addr) {
+	for addr, expiresUnixMs := range indexAddresses(rec.GetNamespacePods()) {
+		if expiresUnixMs == 0 {
+			addresses = append(addresses, addr)
+		}
+	}
+	return addresses
+}
+
 // IsNamespacePod reports whether addr belongs to a running pod of the function's Kubernetes namespace. Those are known
 // only if one of its ports has AllowNamespace.
 func (f *Function) IsNamespacePod(addr netip.Addr) bool {

@@ -98,7 +98,9 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 		s.Apply(&wire.FunctionRecord{Name: rec.GetName(), Version: f.Record().GetVersion(), Deleted: true}, nil)
 	}
 	f := s.applyRecord(rec, spec)
-	s.starting.update(time.Now(), rec.GetName(), awaitedReplicas(rec, spec))
+	now := time.Now()
+	s.starting.updatePods(now, rec.GetName(), runningPods(rec))
+	s.starting.update(now, rec.GetName(), awaitedReplicas(rec, spec))
 	if f == nil {
 		return
 	}

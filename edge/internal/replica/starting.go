@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,12 +35,22 @@ const (
 // is ready to use.
 type startingCallers struct {
 	mu       sync.Mutex
-	awaited  map[string][]string // awaitedReplicas, by record
-	newestAt time.Time           // when a replica was last added to awaited
+	awaited  map[string]map[string]awaitedReplica // by record, and by the keys of awaitedReplicas
+	newestAt time.Time                            // when a replica was last added to awaited
+	pods     map[string]map[netip.Addr]time.Time  // by record: since when it has listed each of runningPods
 	unknown  map[netip.Addr]unknownAddress
 	prunedAt time.Time
 	changed  chan struct{} // closed by the next record; nil if nobody is waiting
 }
+
+type awaitedReplica struct {
+	listedAt time.Time
+	// announcedAt is when the edge first heard of it. That is before listedAt if its record first only wanted it.
+	announcedAt time.Time
+}
+
+// unlistedKeyPrefix begins the key that stands for the replicas that a record wants, but does not list yet.
+const unlistedKeyPrefix = "+"
 
 type unknownAddress struct{ firstSeenAt, lastSeenAt time.Time }
 
@@ -58,7 +70,7 @@ func awaitedReplicas(rec *wire.FunctionRecord, spec *function.Specification) (ke
 		}
 	}
 	if unlisted > 0 {
-		keys = append(keys, strconv.Itoa(unlisted))
+		keys = append(keys, unlistedKeyPrefix+strconv.Itoa(unlisted))
 	}
 	return keys
 }
@@ -86,34 +98,104 @@ func (c *startingCallers) update(now time.Time, record string, keys []string) {
 		delete(c.awaited, record)
 		return
 	}
+	added := awaitedReplica{listedAt: now, announcedAt: now}
+	for key, r := range old {
+		if strings.HasPrefix(key, unlistedKeyPrefix) {
+			added.announcedAt = r.announcedAt
+		}
+	}
+	replicas := make(map[string]awaitedReplica, len(keys))
+	for _, key := range keys {
+		r, isOld := old[key]
+		if !isOld {
+			r = added
+			c.newestAt = now
+			if len(c.unknown) > maxUnknownAddresses/2 {
+				clear(c.unknown) // the new replica's address must find a free entry
+			}
+		}
+		replicas[key] = r
+	}
 	if c.awaited == nil {
-		c.awaited = map[string][]string{}
+		c.awaited = map[string]map[string]awaitedReplica{}
 	}
-	c.awaited[record] = keys
-	if slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(old, key) }) {
-		c.newestAt = now
-		clear(c.unknown) // any of these addresses may go to the new replica
-	}
+	c.awaited[record] = replicas
 }
 
-// trackAddress notes a request from an unknown address, and returns for how much longer the address may turn out to
-// be a replica's. The result is not positive if it cannot.
-func (c *startingCallers) trackAddress(now time.Time, addr netip.Addr, isLocal bool) time.Duration {
+// updatePods sets the addresses of the running pods that a record lists.
+func (c *startingCallers) updatePods(now time.Time, record string, addresses []netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(addresses) == 0 {
+		delete(c.pods, record)
+		return
+	}
+	pods := make(map[netip.Addr]time.Time, len(addresses))
+	for _, addr := range addresses {
+		pods[addr] = cmp.Or(c.pods[record][addr], now)
+	}
+	if c.pods == nil {
+		c.pods = map[string]map[netip.Addr]time.Time{}
+	}
+	c.pods[record] = pods
+}
+
+// runningSince returns the earliest time at which a caller is known to have existed: when it connected, or when a
+// record began to list its address as a pod's. It is zero if neither is known.
+func (c *startingCallers) runningSince(addr netip.Addr, connectedAt time.Time) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	since := connectedAt
+	for _, pods := range c.pods {
+		if listedAt, ok := pods[addr]; ok && (since.IsZero() || listedAt.Before(since)) {
+			since = listedAt
+		}
+	}
+	return since
+}
+
+// An unknownCaller is a caller whose address is not that of a replica or job run in the function table.
+type unknownCaller struct {
+	addr         netip.Addr
+	isLocal      bool      // addr is in Set.LocalNetworks
+	runningSince time.Time // zero if its age is not considered
+}
+
+// isOlderThan reports whether the caller already existed before a replica that the edge heard of at announcedAt.
+func (u unknownCaller) isOlderThan(announcedAt time.Time) bool {
+	if u.isLocal {
+		announcedAt = announcedAt.Add(-unannouncedStartTimeout)
+	}
+	return !u.runningSince.IsZero() && u.runningSince.Before(announcedAt)
+}
+
+// track notes a request, and returns for how much longer its caller may turn out to be a replica. The result is not
+// positive if it cannot.
+func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var listedAt time.Time // of the newest replica that the caller may be
+	for _, replicas := range c.awaited {
+		for _, r := range replicas {
+			if r.listedAt.After(listedAt) && !caller.isOlderThan(r.announcedAt) {
+				listedAt = r.listedAt
+			}
+		}
+	}
 	switch {
-	case len(c.awaited) > 0:
-		firstSeenAt := c.recordRequest(now, addr)
-		return max(c.newestAt.Add(addressReportTimeout).Sub(now), firstSeenAt.Add(lateStartTimeout).Sub(now))
-	case isLocal:
-		return c.recordRequest(now, addr).Add(unannouncedStartTimeout).Sub(now)
+	case !listedAt.IsZero():
+		firstSeenAt := c.recordRequest(now, caller.addr, listedAt)
+		return max(listedAt.Add(addressReportTimeout).Sub(now), firstSeenAt.Add(lateStartTimeout).Sub(now))
+	case caller.isLocal && !caller.isOlderThan(now):
+		return c.recordRequest(now, caller.addr, time.Time{}).Add(unannouncedStartTimeout).Sub(now)
 	}
 	return 0
 }
 
 // recordRequest notes a request from addr and returns the time of its first one, or zero if too many addresses are
-// tracked. c.mu must be held.
-func (c *startingCallers) recordRequest(now time.Time, addr netip.Addr) time.Time {
+// tracked. Requests before a replica was listed at listedAt do not count, because it may have taken the address over.
+// c.mu must be held.
+func (c *startingCallers) recordRequest(now time.Time, addr netip.Addr, listedAt time.Time) time.Time {
 	isStale := func(_ netip.Addr, seen unknownAddress) bool { return now.Sub(seen.lastSeenAt) > unknownAddressTTL }
 	if now.Sub(c.prunedAt) > unknownAddressTTL {
 		maps.DeleteFunc(c.unknown, isStale)
@@ -123,7 +205,7 @@ func (c *startingCallers) recordRequest(now time.Time, addr netip.Addr) time.Tim
 	if !isTracked && len(c.unknown) >= maxUnknownAddresses {
 		return time.Time{}
 	}
-	if isStale(addr, seen) {
+	if isStale(addr, seen) || seen.firstSeenAt.Before(listedAt) {
 		seen.firstSeenAt = now
 	}
 	seen.lastSeenAt = now
@@ -150,7 +232,8 @@ func (c *startingCallers) changeSignal() <-chan struct{} {
 	return c.changed
 }
 
-func (s *Set) trackAddress(addr netip.Addr) (remainingWait time.Duration) {
+// trackAddress is startingCallers.track for any address. runningSince may be zero.
+func (s *Set) trackAddress(addr netip.Addr, runningSince time.Time) (remainingWait time.Duration) {
 	if !addr.IsValid() || len(s.ownersOf(addr)) > 0 {
 		return 0
 	}
@@ -158,18 +241,36 @@ func (s *Set) trackAddress(addr netip.Addr) (remainingWait time.Duration) {
 		// The first address is the gateway, from which Docker relays the callers of published ports.
 		return network.Contains(addr) && addr != network.Masked().Addr().Next()
 	})
-	return s.starting.trackAddress(time.Now(), addr, isLocal)
+	return s.starting.track(time.Now(), unknownCaller{addr: addr, isLocal: isLocal, runningSince: runningSince})
 }
 
 // TrackCaller notes a request from addr, and reports whether the caller could be a replica or job run that has started
 // before its address reached the function table.
-func (s *Set) TrackCaller(addr netip.Addr) (mayBeStarting bool) { return s.trackAddress(addr) > 0 }
+func (s *Set) TrackCaller(addr netip.Addr) (mayBeStarting bool) {
+	return s.trackAddress(addr, time.Time{}) > 0
+}
 
 // WaitForAddress waits until TrackCaller would return false, or ctx ends.
-func (s *Set) WaitForAddress(ctx context.Context, addr netip.Addr) {
+func (s *Set) WaitForAddress(ctx context.Context, addr netip.Addr) { s.waitFor(ctx, addr, time.Time{}) }
+
+// TrackPublisher is like TrackCaller, but leaves out the replicas and job runs that are younger than the publisher's
+// connection, or than the pod that has its address. connectedAt is zero if it is not known.
+func (s *Set) TrackPublisher(addr netip.Addr, connectedAt time.Time) (mayBeStarting bool) {
+	if len(s.ownersOf(addr)) > 0 {
+		return false // without taking a lock
+	}
+	return s.trackAddress(addr, s.starting.runningSince(addr, connectedAt)) > 0
+}
+
+// WaitForPublisher waits until TrackPublisher would return false, or ctx ends.
+func (s *Set) WaitForPublisher(ctx context.Context, addr netip.Addr, connectedAt time.Time) {
+	s.waitFor(ctx, addr, s.starting.runningSince(addr, connectedAt))
+}
+
+func (s *Set) waitFor(ctx context.Context, addr netip.Addr, runningSince time.Time) {
 	for ctx.Err() == nil {
 		changed := s.starting.changeSignal()
-		remaining := s.trackAddress(addr)
+		remaining := s.trackAddress(addr, runningSince)
 		if remaining <= 0 {
 			return
 		}
@@ -179,4 +280,12 @@ func (s *Set) WaitForAddress(ctx context.Context, addr netip.Addr) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// AwaitsNewAddress reports whether a replica or job run has just been listed without its address, so that a publisher
+// who connects now may have to wait.
+func (s *Set) AwaitsNewAddress() bool {
+	s.starting.mu.Lock()
+	defer s.starting.mu.Unlock()
+	return len(s.starting.awaited) > 0 && time.Since(s.starting.newestAt) < addressReportTimeout
 }

@@ -33,6 +33,19 @@ func (w *Waiter) Wait(ctx context.Context, functions *replica.Set, caller *acces
 	return w.hold(ctx, caller.Addr, functions.WaitForAddress)
 }
 
+// WaitForPublisher is like Wait, for a publisher whose connection was opened at connectedAt. It does not wait for a
+// replica or job run that is younger than the publisher.
+func (w *Waiter) WaitForPublisher(
+	ctx context.Context, functions *replica.Set, caller *access.Principal, connectedAt time.Time,
+) bool {
+	if !caller.MayGainPermissions() || !functions.TrackPublisher(caller.Addr, connectedAt) {
+		return false
+	}
+	return w.hold(ctx, caller.Addr, func(ctx context.Context, addr netip.Addr) {
+		functions.WaitForPublisher(ctx, addr, connectedAt)
+	})
+}
+
 // WaitForPod is like Wait, for a caller that may be any new pod of a function's namespace.
 func (w *Waiter) WaitForPod(ctx context.Context, f *replica.Function, caller *access.Principal) bool {
 	return f.MayBeStartingPod(caller.Addr) && w.hold(ctx, caller.Addr, f.WaitForPodAddress)

@@ -63,7 +63,7 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 // if that makes a difference, because a subscriber's cold start must not delay the publishers that cause it.
 func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	functions := s.api.Functions
-	if info.Caller.MayGainPermissions() && functions.TrackCaller(info.Caller.Addr) &&
+	if info.Caller.MayGainPermissions() && functions.TrackPublisher(info.Caller.Addr, serve.ConnOpenedAt(r)) &&
 		dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}
