@@ -58,3 +58,31 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 		})
 	}
 }
+
+// TestRunWithoutItsJobIsExplained fills a quota on Jobs, and then removes it.
+func TestRunWithoutItsJobIsExplained(t *testing.T) {
+	skipIfShort(t)
+	requireCluster(t)
+	ensureInstalled(t)
+	applyManifest(t, jobManifest("unlucky", 1, "[echo, done]"))
+	kubectl(t, "create", "quota", "no-jobs", "-n", namespace, "--hard=count/jobs.batch=0")
+	t.Cleanup(func() {
+		kubectl(t, "delete", "-n", namespace, "--ignore-not-found", "cronjob/unlucky", "quota/no-jobs")
+	})
+	id := startJob(t, "unlucky", `{}`)
+	for _, command := range [][]string{{"explain", "job/unlucky"}} {
+		eventually(t, 30*time.Second, command[0]+" gives the API server's reason", func() error {
+			out, _ := tryKubectl(t.Context(), "",
+				append([]string{"exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge"}, command...)...)
+			if !strings.Contains(out, "exceeded quota: no-jobs") {
+				return fmt.Errorf("%w: %s", errNotYet, out)
+			}
+			t.Log(out)
+			return nil
+		})
+	}
+	kubectl(t, "delete", "-n", namespace, "quota/no-jobs")
+	if run := waitForJobState(t, publicURL(), "unlucky", id, "Succeeded"); run.Reason != "" {
+		t.Errorf("Reason of the finished run = %q, want none", run.Reason)
+	}
+}

@@ -234,6 +234,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		plan.Dependencies[function] = t.listedName(jobs, name)
 	}
 	t.SetDependencies(plan.Dependencies)
+	plan.startErrors = t.keepStartErrors(plan.ToRetryStart)
 	t.waits = t.trackWaits(input, plan)
 	t.logVanishedRuns(jobs, plan.ToRetryStart)
 	if err := t.executePlan(ctx, epoch, plan, input, records); err != nil {
@@ -242,7 +243,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if len(plan.FunctionsToWake) > 0 {
 		t.Wake(plan.FunctionsToWake)
 	}
-	t.lastPass.Store(&reconcileResult{input: input, waitReasons: plan.WaitReasons})
+	t.lastPass.Store(&reconcileResult{input: input, waitReasons: plan.WaitReasons, startErrors: plan.startErrors})
 	t.logWaitReasons(plan.WaitReasons)
 	now := time.Now()
 	if t.loadSchedules(work, now) {

@@ -60,6 +60,10 @@ func (t *leaderTerm) executePlan(
 			delete(t.imageBackoffs, input.imageOf(run)) // the image was pulled
 		}
 		record, reason := queueRecords[run.Name], plan.WaitReasons[run.Name]
+		if reason == "" && record.GetDetail() == "" {
+			// Only the first error is stored. Each report causes a pass and a new request, whose error may differ again.
+			reason = plan.startErrors[run.Name]
+		}
 		if run.HasBegun && reason != "" && reason != record.GetDetail() {
 			addReport(newRunReport(record, orchestrator.Run{Detail: reason}, wire.JobRunState_JOB_RUN_STATE_BEGUN))
 		}

@@ -18,6 +18,7 @@ const maxExplainedRuns = 10
 type reconcileResult struct {
 	input       PlanInput
 	waitReasons map[string]string
+	startErrors map[string]string
 }
 
 // Explain explains why a job's runs are waiting, as of the last pass. found is true if the job is configured
@@ -55,13 +56,14 @@ func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, 
 		if run.Job != name || run.HasEnded {
 			continue
 		}
+		startError := lastPass.startErrors[run.Name]
 		explained := procstatus.ExplainedRun{
 			ID:     uuid.UUID(run.ID).String(),
 			Name:   run.Name,
 			State:  "Queued",
-			Reason: lastPass.waitReasons[run.Name],
+			Reason: cmp.Or(startError, lastPass.waitReasons[run.Name]),
 		}
-		if run.HasBegun {
+		if run.HasBegun && startError == "" {
 			explained.State = "Running"
 			explained.Reason = cmp.Or(observedRuns[run.Name].Detail, explained.Reason)
 			running = append(running, explained)

@@ -66,6 +66,7 @@ type Plan struct {
 
 	blockedBy           map[string]string   // by job: what its first queued run is waiting for
 	unreadyDependencies map[string][]string // by run name: the functions that the run is waiting for
+	startErrors         map[string]string   // why the last start of each of ToRetryStart failed; set by reconcile
 }
 
 // NewPlan decides what to do with every run. It does not modify in.

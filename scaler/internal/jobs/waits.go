@@ -17,12 +17,7 @@ const maxWaitReasonBytes = 1000
 // trackWaits says, for each job, why its oldest run that has not started is waiting, and lists the runs that have
 // started but are not running. The queue decides from that whether a schedule is failing.
 func (t *leaderTerm) trackWaits(in PlanInput, plan Plan) (waits []*wire.JobWait) {
-	t.mu.Lock()
-	maps.DeleteFunc(t.startErrors, func(name, _ string) bool {
-		return !slices.ContainsFunc(plan.ToRetryStart, func(run Run) bool { return run.Name == name })
-	})
-	startErrors := maps.Clone(t.startErrors)
-	t.mu.Unlock()
+	startErrors := t.keepStartErrors(plan.ToRetryStart)
 	hasNextRun, hasRetry := map[string]bool{}, map[string]bool{}
 	for _, run := range in.Runs {
 		observed := in.ObservedRuns[run.Name]
@@ -128,6 +123,16 @@ func (t *leaderTerm) recordStartError(name string, err error) {
 	defer t.mu.Unlock()
 	delete(t.startErrors, name)
 	if err != nil {
-		t.startErrors[name] = err.Error()
+		t.startErrors[name] = truncateReason(err.Error())
 	}
+}
+
+// keepStartErrors forgets the start errors of all but the given runs, and returns a copy of the rest.
+func (t *leaderTerm) keepStartErrors(runs []Run) map[string]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.startErrors, func(name, _ string) bool {
+		return !slices.ContainsFunc(runs, func(run Run) bool { return run.Name == name })
+	})
+	return maps.Clone(t.startErrors)
 }

@@ -1,5 +1,7 @@
 package jobs
 
+import "slices"
+
 // ConfigWarnings returns the warnings about each job's configuration, by job name.
 func (c *Controller) ConfigWarnings() map[string][]string {
 	jobs, _, _, _ := c.cache.snapshot()
@@ -10,4 +12,20 @@ func (c *Controller) ConfigWarnings() map[string][]string {
 		}
 	}
 	return warnings
+}
+
+// StartErrors returns why the orchestrator has not accepted the oldest such run of each job, by job name.
+func (c *Controller) StartErrors() map[string]string {
+	lastPass := c.lastPass.Load()
+	if lastPass == nil {
+		return nil
+	}
+	jobs, _, _, _ := c.cache.snapshot()
+	byJob := map[string]string{}
+	for _, run := range slices.Backward(lastPass.input.Runs) {
+		if reason := lastPass.startErrors[run.Name]; reason != "" {
+			byJob[c.listedName(jobs, run.Job)] = reason
+		}
+	}
+	return byJob
 }

@@ -316,6 +316,8 @@ var (
 	ErrUnreachable = errors.New("the orchestrator did not respond")
 	// ErrReplicaStopping means that the workload stays at zero until an old replica has exited. The caller retries.
 	ErrReplicaStopping = errors.New("an old replica has not exited yet")
+	// ErrRetryLater means that the orchestrator rejected the request for a reason that may pass, such as a full quota.
+	ErrRetryLater = errors.New("the orchestrator rejected the request for now")
 	// ErrRefused means that the orchestrator rejected the request. The wrapping error says why.
 	ErrRefused = errors.New("the orchestrator rejected the request")
 )

@@ -16,7 +16,8 @@ type Runner interface {
 	// returns in the same way as Orchestrator.Watch.
 	WatchRuns(ctx context.Context, sink RunSink) error
 	// StartRun starts a run. If a run of that name exists, StartRun succeeds and changes nothing. It fails
-	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable or ErrRefused (retrying would not help).
+	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable, ErrRetryLater or ErrRefused (retrying
+	// would not help).
 	StartRun(ctx context.Context, request RunRequest) error
 	// DeleteRun stops a run if it is still running, and deletes it. Deleting an unknown run succeeds. epoch
 	// is the fencing token of the requesting leader.

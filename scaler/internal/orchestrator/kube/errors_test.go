@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -17,15 +18,21 @@ func TestRunFailsOnlyIfItsJobIsDenied(t *testing.T) {
 	}
 	const denial = `admission webhook "policy.example.com" denied the request: no team label`
 	for _, c := range []struct{ response, want error }{
-		{apierrors.NewUnauthorized("Unauthorized"), orchestrator.ErrUnreachable},
-		{forbidden("status unknown for quota: few, resources: count/jobs.batch"), orchestrator.ErrUnreachable},
-		{forbidden("exceeded quota: few, requested: count/jobs.batch=1"), orchestrator.ErrUnreachable},
-		{forbidden("not yet ready to handle request"), orchestrator.ErrUnreachable},
+		{apierrors.NewUnauthorized("Unauthorized"), orchestrator.ErrRetryLater},
+		{forbidden("status unknown for quota: few, resources: count/jobs.batch"), orchestrator.ErrRetryLater},
+		{forbidden("exceeded quota: few, requested: count/jobs.batch=1"), orchestrator.ErrRetryLater},
+		{forbidden("not yet ready to handle request"), orchestrator.ErrRetryLater},
+		{forbidden(`User "scaler" cannot create resource "jobs"`), orchestrator.ErrRetryLater},
+		{apierrors.NewInternalError(errors.New("failed calling webhook")), orchestrator.ErrRetryLater},
+		{context.DeadlineExceeded, orchestrator.ErrUnreachable},
 		{forbidden(denial), orchestrator.ErrRefused},
 		{apierrors.NewBadRequest(denial), orchestrator.ErrRefused},
 		{apierrors.NewUnauthorized(denial), orchestrator.ErrRefused},
 	} {
-		if got := offlineDriver().classifyStartError(c.response, "ns"); !errors.Is(got, c.want) {
+		d := offlineDriver()
+		d.missingPermissions = map[string]orchestrator.MissingPermission{}
+		d.loggedMissingPermissions = map[string]bool{}
+		if got := d.classifyStartError(c.response, "ns"); !errors.Is(got, c.want) {
 			t.Errorf("classifyStartError() = %q, want %q", got, c.want)
 		}
 	}

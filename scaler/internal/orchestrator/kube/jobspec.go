@@ -148,8 +148,10 @@ func buildJob(
 	kubeJob.Spec.BackoffLimit = new(int32(run.BackoffLimit))
 	// The TTL was validated against job.MaxTTLSeconds, so the sum fits in an int32.
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
-	// A run must never have two pods at the same time.
-	kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
+	if kubeJob.Spec.PodReplacementPolicy == nil {
+		// With the default of Kubernetes, two pods could overlap, and a run that ends within its grace period would repeat.
+		kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
+	}
 	if deadline := c.Deadline(run); deadline > 0 {
 		kubeJob.Spec.ActiveDeadlineSeconds = new(int64(deadline / time.Second))
 	}

@@ -467,3 +467,29 @@ func TestDeletingAJobDoesNotStartItsRun(t *testing.T) {
 		t.Errorf("a run whose container never ran has started at %s", run.StartedAt)
 	}
 }
+
+func TestJobKeepsItsPodReplacementPolicy(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		inTemplate *batchv1.PodReplacementPolicy
+		want       batchv1.PodReplacementPolicy
+	}{
+		{nil, batchv1.Failed},
+		{new(batchv1.Failed), batchv1.Failed},
+		{new(batchv1.TerminatingOrFailed), batchv1.TerminatingOrFailed},
+	} {
+		configuration := job.Configuration{Image: "report:1"}
+		template, err := templateFromConfiguration("report", configuration)
+		if err != nil {
+			t.Fatal(err)
+		}
+		template.Spec.PodReplacementPolicy = c.inTemplate
+		kubeJob, err := buildJob(template, configuration, orchestrator.RunRequest{}, "home")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := *kubeJob.Spec.PodReplacementPolicy; got != c.want {
+			t.Errorf("podReplacementPolicy with %q in the template = %s, want %s", derefOrZero(c.inTemplate), got, c.want)
+		}
+	}
+}

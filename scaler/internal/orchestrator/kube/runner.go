@@ -78,19 +78,21 @@ func (s *jobWatchSession) waitForJobInCache(ctx context.Context, name string) {
 }
 
 // classifyStartError wraps an error from creating a Job in the matching error of package orchestrator. A
-// missing permission, and whatever else may pass, counts as ErrUnreachable, so that the run is retried instead of
+// missing permission, and whatever else may pass, counts as ErrRetryLater, so that the run is retried instead of
 // failed.
 func (d *Driver) classifyStartError(err error, namespace string) error {
+	var response apierrors.APIStatus
 	switch {
+	case !errors.As(err, &response):
+		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
 	case isForbidden(err) && isRBACDenial(err.Error()):
 		d.logMissingPermission("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
-		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
 	case isDenied(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
-	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
+	return fmt.Errorf("%w: %w", orchestrator.ErrRetryLater, err)
 }
 
 // isRBACDenial reports whether a Forbidden message comes from RBAC (`User "…" cannot create resource …`)
