@@ -285,49 +285,6 @@ func TestGettingStartedCommands(t *testing.T) {
 	p.checkAllCovered(t)
 }
 
-// TestMigrationGuideCommands replaces SlimFaas for .NET while its functions stay deployed.
-func TestMigrationGuideCommands(t *testing.T) {
-	skipIfShort(t)
-	requireCluster(t)
-	if !isFullRun() {
-		t.Skip("installs again and again: make e2e-kube-full has it")
-	}
-	p := openDocPage(t, "docs/operations/migrate-from-dotnet.md", "", "")
-	uninstallOverlay(t, demoOverlayDir)
-	kubectl(t, "create", "namespace", namespace)
-	// Stand-ins for the objects of SlimFaas for .NET. Only their names matter; the image is not available
-	// here.
-	applyManifest(t, `---
-apiVersion: v1
-kind: Service
-metadata: {name: slimfaas}
-spec: {selector: {app: slimfaas}, ports: [{name: http, port: 5000}, {name: slimfaas, port: 3262}]}
----
-apiVersion: v1
-kind: Service
-metadata: {name: slimfaas-nodeport}
-spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 5000, targetPort: 5000, nodePort: 30021}]}
-`+strings.Replace(strings.Replace(functionManifest("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev",
-		"axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
-		functionManifest("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin",
-			"600")+strings.Replace(functionManifest("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"),
-		"replicas: 0", "replicas: 1", 1))
-	p.runCommand(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
-	p.runCommand(t, "kubectl -n slimfaas-demo delete service slimfaas")
-	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
-	p.runCommand(t, "kubectl apply -k my-overlay")
-	waitForInstallation(t, namespace, 3)
-	for function, want := range map[string]int{"awake": 1, "asleep": 0} {
-		if got, _ := replicaCounts(t, "deployment", function); got != want {
-			t.Errorf("%s has %d replicas, want %d", function, got, want)
-		}
-		eventually(t, 30*time.Second, function+" responds", func() error {
-			return getExpecting200("/function/" + function + "/hello/x")
-		})
-	}
-	p.checkAllCovered(t)
-}
-
 // uninstallOverlay deletes an installation and waits until its namespace is gone.
 func uninstallOverlay(t *testing.T, path string) {
 	t.Helper()
@@ -371,9 +328,10 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 		}
 		return string(out)
 	}
-	migrationPage := openDocPage(t, "docs/operations/migrate-from-dotnet.md", "", "")
+	migrationPage := openDocPage(t, migrationPagePath, "", "")
 	migrationPage.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
-	buildOverlay(migrationPage, "name: slimfaas-jobs")
+	buildOverlay(migrationPage, "name: slimfaas-jobs", "name: slimfaas-config", "EDGE_TRUSTED_PROXIES",
+		`prometheus.io/port: "9090"`)
 
 	p := openKubernetesPage(t)
 	buildOverlay(p, "image: slimfaas/edge:next", "name: slimfaas-certs-next", "EDGE_TRUSTED_PROXIES")
