@@ -115,9 +115,9 @@ patches:
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		kubectl(t, "delete", "namespace", "--wait=false", "--ignore-not-found", "jobs-system", "jobs-dev", "jobs-prod")
-	})
+	deleteNamespaces := []string{"delete", "namespace", "--ignore-not-found", "jobs-system", "jobs-dev", "jobs-prod"}
+	kubectl(t, deleteNamespaces...) // those of an earlier test may still be terminating
+	t.Cleanup(func() { kubectl(t, append(deleteNamespaces, "--wait=false")...) })
 	for _, name := range []string{"jobs-dev", "jobs-prod"} {
 		kubectl(t, "create", "namespace", name)
 		kubectl(t, "create", "rolebinding", "scaler", "-n", name, "--clusterrole=cluster-admin",
