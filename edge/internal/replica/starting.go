@@ -187,7 +187,7 @@ func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Durati
 		firstSeenAt := c.recordRequest(now, caller.addr, listedAt)
 		return max(listedAt.Add(addressReportTimeout).Sub(now), firstSeenAt.Add(lateStartTimeout).Sub(now))
 	case caller.isLocal && !caller.isOlderThan(now):
-		return c.recordRequest(now, caller.addr, time.Time{}).Add(unannouncedStartTimeout).Sub(now)
+		return c.recordRequest(now, caller.addr, c.newestAt).Add(unannouncedStartTimeout).Sub(now)
 	}
 	return 0
 }
