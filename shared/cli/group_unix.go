@@ -14,7 +14,8 @@ import (
 // processGroup is a command and the processes that it starts.
 type processGroup struct {
 	pgid          int
-	terminal      *jobControl // nil if there is no controlling terminal
+	terminal      *jobControl       // nil if there is no controlling terminal
+	witness       *interruptWitness // likewise
 	watchdog      *exec.Cmd
 	watchdogStdin io.WriteCloser
 }
@@ -36,6 +37,10 @@ func startInProcessGroup(command *exec.Cmd) (*processGroup, error) {
 		_, _ = fmt.Fprintln(g.watchdogStdin, g.pgid) // fails only if someone has killed the watchdog
 	}
 	if g.terminal != nil {
+		// The command waits until the witness has joined it. Its use of the terminal would stop a witness that is
+		// still starting, and Ctrl-C would go unnoticed.
+		_ = syscall.Kill(-g.pgid, syscall.SIGSTOP)
+		g.witness = startInterruptWitness(g.pgid)
 		g.terminal.start(g.pgid)
 	}
 	return g, nil
@@ -59,6 +64,9 @@ func (g *processGroup) startWatchdog() {
 func (g *processGroup) isAlive() bool { return syscall.Kill(-g.pgid, 0) == nil }
 func (g *processGroup) terminate()    { _ = syscall.Kill(-g.pgid, syscall.SIGTERM) }
 func (g *processGroup) kill()         { _ = syscall.Kill(-g.pgid, syscall.SIGKILL) }
+
+// finishInterruptWatch reports whether the group has got Ctrl-C. Call it once, after the command has ended.
+func (g *processGroup) finishInterruptWatch() bool { return g.witness != nil && g.witness.finish() }
 
 // close stops the watchdog and moves this process back into the terminal's foreground.
 func (g *processGroup) close() {

@@ -27,6 +27,8 @@ func (g *processGroup) kill() { _ = g.process.Kill() }
 
 func (g *processGroup) close() {}
 
+func (g *processGroup) finishInterruptWatch() bool { return false }
+
 // terminate forcibly ends the process and its descendants.
 func (g *processGroup) terminate() {
 	//nolint:gosec,noctx // fixed program; on failure the caller still calls kill

@@ -30,7 +30,7 @@ type jobControl struct {
 }
 
 // prepareJobControl must be called before the command starts. It returns nil if there is no controlling terminal.
-// If this process is in the foreground of the terminal on stdin, the command starts there, and so receives Ctrl-C.
+// If this process is in the foreground of the terminal on stdin, the command gets it, and so receives Ctrl-C.
 func prepareJobControl(command *exec.Cmd) *jobControl {
 	terminal, err := os.Open("/dev/tty")
 	if err != nil {
@@ -44,7 +44,6 @@ func prepareJobControl(command *exec.Cmd) *jobControl {
 	}
 	if in, ok := command.Stdin.(*os.File); ok && foregroundGroup(in) == syscall.Getpgrp() {
 		j.isLent = true
-		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
 	}
 	// The group of a session's leader, as under `ssh -t`, has no shell that could resume it. A parent that ignores
 	// Ctrl-Z, as a shell does during $(...), would wait for this process forever.
@@ -69,9 +68,13 @@ func foregroundGroup(terminal *os.File) int {
 	return group
 }
 
-// start begins to handle signals, once the command has started.
+// start resumes the command, which has been started and stopped, and begins to handle signals.
 func (j *jobControl) start(commandGroup int) {
 	j.commandGroup = commandGroup
+	if j.isLent {
+		j.setForeground(commandGroup)
+	}
+	_ = syscall.Kill(-commandGroup, syscall.SIGCONT)
 	if j.maySuspend {
 		signal.Notify(j.signals, syscall.SIGTSTP)
 	}

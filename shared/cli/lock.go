@@ -39,7 +39,8 @@ func (cs commandSet) lockCommand() *cobra.Command {
 COMMAND gets the lock's number in SLIMFAAS_LOCK_NUMBER. Each holder has a higher number than the one before.
 If the lock cannot be renewed, COMMAND gets SIGTERM, and SIGKILL before the lock expires.
 
-The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 if the lock was lost.`,
+The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 if the lock was lost.
+After Ctrl-C, it releases the lock and ends by SIGINT, which also ends a script that has called it.`,
 		Example: cs.examples("lock migration -- ./migrate.sh", "lock nightly --wait 0 -- ./report.sh"),
 		Args: func(c *cobra.Command, args []string) error {
 			switch {
@@ -63,6 +64,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return exitError{err, exitCannotRun}
 		}
+		interrupt := watchInterrupt()
+		defer interrupt.raise() // once the lock is released and the tunnel is closed
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var giveUpAt time.Time
 			if c.Flags().Changed("wait") {
@@ -72,7 +75,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			defer func() { lockLease.closeReopenedTunnel() }()
 			err := lockLease.acquire(ctx, giveUpAt, c.ErrOrStderr())
 			if err == nil {
-				err = runHoldingLock(ctx, c, lockLease, args[1:])
+				err = runHoldingLock(ctx, c, lockLease, interrupt, args[1:])
 			}
 			// The lease has an ETag only if it holds the lock, as far as it knows. Otherwise a failed release
 			// is not reported.
@@ -88,7 +91,9 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 
 // runHoldingLock runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
 // while the lease is still renewed.
-func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, argv []string) error {
+func runHoldingLock(
+	ctx context.Context, c *cobra.Command, lockLease *lease, interrupt *interruptWatch, argv []string,
+) error {
 	command := exec.Command(argv[0], argv[1:]...) //nolint:noctx // the user's own command, stopped below
 	// The lock's ETag is a number that increases with each holder, so the command can use it as a fencing
 	// token.
@@ -131,6 +136,9 @@ func runHoldingLock(ctx context.Context, c *cobra.Command, lockLease *lease, arg
 	}
 	stopRenewing()
 	<-renewalEnded
+	// timeout(1) sends its signal to its whole group, and then exits with this status.
+	const exitTimedOut = 124
+	interrupt.reachedOnlyCommand = group.finishInterruptWatch() && status != exitTimedOut
 
 	switch {
 	case renewalErr != nil && (mustStopCommand || errors.Is(renewalErr, errLockLost)):
