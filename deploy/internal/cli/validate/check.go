@@ -131,6 +131,7 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 		r.checkComposeSettings(services)
 		r.checkComposeStartSteps(project)
 		r.checkComposeProject(project)
+		r.checkComposeHosts(project)
 	default:
 		r.checkNestedAnnotations(root, "")
 		r.checkKubernetesObject(root)
