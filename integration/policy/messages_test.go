@@ -24,7 +24,7 @@ var mayMatchTexts = []string{
 	"scaler/internal/orchestrator/kube/routeservices.go", "scaler/internal/orchestrator/kube/runner.go",
 	"scaler/internal/triggers/query.go", "shared/printable/errorline.go", "deploy/internal/detect/...",
 	"deploy/slimfaas/podlogs.go", "scaler/internal/dockeragent/readiness/slowstart.go",
-	"scaler/internal/orchestrator/kube/errors.go",
+	"scaler/internal/orchestrator/kube/errors.go", "scaler/internal/dockeragent/engine/projectdir.go",
 }
 
 var (

@@ -77,7 +77,7 @@ type Watcher struct {
 	Next chan []byte
 }
 
-// Options configures a Server. Runs, Joins, Consumers, Restart, Reload and URL are optional.
+// Options configures a Server. Runs, Joins, Consumers, Restart, Reload, SaveOwners and URL are optional.
 type Options struct {
 	Backend Backend
 	Runs    Runs   // nil if this agent runs no jobs
@@ -95,6 +95,8 @@ type Options struct {
 	Restart func(request wire.LocalRestart) error
 	// Reload replaces the functions of a join, and returns the same errors as Backend. If it is nil, the route is absent.
 	Reload func(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error)
+	// SaveOwners stores which function has which host name and edge port. If it is nil, the route is absent.
+	SaveOwners func(owners wire.LocalOwners)
 }
 
 // Server serves the agent API.
@@ -135,6 +137,13 @@ func New(o Options) *Server {
 	}
 	if names, ok := o.Backend.(Names); ok {
 		s.registerNameRoutes(mux, names)
+	}
+	if o.SaveOwners != nil {
+		save := func(owners wire.LocalOwners) (wire.LocalScaled, error) {
+			o.SaveOwners(owners)
+			return wire.LocalScaled{}, nil
+		}
+		mux.HandleFunc("POST "+wire.LocalPathOwners, newMutationHandler(s, save))
 	}
 	if o.Reload != nil {
 		mux.HandleFunc("POST "+wire.LocalPathReload, s.handleReload)

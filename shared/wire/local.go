@@ -103,6 +103,9 @@ type LocalWorkload struct {
 	ClaimedName string `json:"claimedName,omitempty"`
 	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
 	IgnoredHosts []string `json:"ignoredHosts,omitempty"`
+	// OwnedHosts and OwnedPorts are what a scaler has last assigned to the function; see LocalOwners.
+	OwnedHosts []string `json:"ownedHosts,omitempty"`
+	OwnedPorts []int    `json:"ownedPorts,omitempty"`
 
 	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
 	Command string `json:"command,omitempty"`
@@ -182,6 +185,8 @@ type LocalComponent struct {
 	Alive bool   `json:"alive"`
 	// Failure says why a helper process last exited, while it keeps exiting or stays down after an error.
 	Failure string `json:"failure,omitempty"`
+	// Warning describes a problem that does not keep a helper process from running, and suggests a fix.
+	Warning string `json:"warning,omitempty"`
 	// Removed is set once the project of a helper process has stopped.
 	Removed bool `json:"removed,omitempty"`
 }

@@ -190,6 +190,11 @@ func (wq *waitQueue) grantLeases() {
 		grantedCount++
 	}
 	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
+	record := wq.function.Record()
+	isGivenUp := len(record.GetProblems()) > 0 && record.GetWanted() == 0 // the wake itself may have found the problem
+	if isGivenUp && !slices.ContainsFunc(wq.function.Replicas(), isStartingOrReady) {
+		wq.failWaiters(replica.ErrInvalidConfig, func(*waiter) bool { return true })
+	}
 	if wq.function.InCrashLoop(time.Now()) {
 		wq.failWaiters(replica.ErrCrashLoop, func(w *waiter) bool { return !w.ignoreCrashLoop })
 	}

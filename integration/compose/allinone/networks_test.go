@@ -38,7 +38,7 @@ func TestDocsExampleWithPrivateDatabase(t *testing.T) {
 
 	docker(t, "network", "rm", "wiki_default")
 	awaitOutput(t, "doctor", "wiki_default no longer exists", true)
-	p.followAdvice("db", "docker compose up --no-start db")
+	p.followAdvice("db", "docker compose up -d --force-recreate")
 	eventually(t, "the wiki wakes", helloCheck(t, "wiki"))
 	p.awaitState("db", "exited")
 

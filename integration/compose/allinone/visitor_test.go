@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -59,6 +60,9 @@ func visitOnce(ctx context.Context, url string) visit {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return visit{url: url, body: err.Error()}
+	}
+	if request.URL.Host == siteHost {
+		request.URL.Host = strings.TrimPrefix(publicURL, "http://") // request.Host keeps the name
 	}
 	client := &http.Client{Timeout: 2 * waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Do(request)

@@ -355,6 +355,9 @@ func (a *App) runElection(ctx context.Context) error {
 		if keeper, ok := a.Orchestrator.(orchestrator.NameKeeper); ok {
 			tasks.Go(func() { a.settleClaims(termCtx, keeper) })
 		}
+		if store, ok := a.Orchestrator.(orchestrator.OwnerStore); ok && !a.ReplicasAreLocal {
+			tasks.Go(func() { a.saveOwners(termCtx, store) })
+		}
 		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
 			tasks.Go(func() { maintainer.Maintain(termCtx, a.mayBePaused) })
 		}

@@ -18,8 +18,8 @@ import (
 const (
 	// claimDelay lets the last calls for a name's former owner reach the queue before a claim is settled.
 	claimDelay = time.Second
-	// vanishedTimeout keeps a slow agent from delaying `slimfaas doctor` and `slimfaas explain`.
-	vanishedTimeout = 500 * time.Millisecond
+	// agentQueryTimeout keeps a slow agent from delaying `slimfaas doctor` and `slimfaas explain`.
+	agentQueryTimeout = 500 * time.Millisecond
 )
 
 // settleClaims decides whether new services get the short names of services that are gone, until ctx is done.
@@ -118,7 +118,7 @@ func (a *App) vanishedFunctions(ctx context.Context) []orchestrator.VanishedFunc
 	if !ok {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, vanishedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
 	defer cancel()
 	functions, _ := keeper.Vanished(ctx) // they only add to another response
 	return functions

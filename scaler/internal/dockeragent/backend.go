@@ -88,7 +88,10 @@ func (d *Driver) publishWorkload(w *workload) {
 	state.FailedFor = d.failedFor(w)
 	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
 	state.Project = w.project
-	state.Alias = d.names[w.service()].Alias()
+	entry := d.names[w.service()]
+	state.Alias = entry.Alias()
+	state.OwnedHosts = entry.Hosts
+	state.OwnedPorts = entry.Ports
 	if w.role == names.Pending {
 		state.ClaimedName = w.name
 	}

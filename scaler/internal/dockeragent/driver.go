@@ -269,6 +269,9 @@ func (d *Driver) reconcile(w *workload) {
 		}
 	}
 	now := time.Now()
+	if w.lacksProjectDir() { // nothing must wait for it, neither a request nor an exclusive group
+		w.planner.Scale(now, 0, nil)
+	}
 	deadlines := d.updateHolds(now, w)
 	w.deploymentNeed = compose.Need{}
 	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
@@ -315,6 +318,9 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 	d.wg.Go(func() {
 		runsTarget := a.Kind == plan.Start || a.Kind == plan.CreateClone
 		if runsTarget && !d.confirmStart(ctx, w, a, target) {
+			return
+		}
+		if runsTarget && !d.confirmProjectDir(ctx, w, a, target) {
 			return
 		}
 		select {
@@ -416,10 +422,14 @@ func (info *containerInfo) annotations() map[string]string {
 
 // problems returns the reasons why the primary container cannot run as a function.
 func (w *workload) problems() []string {
-	if primary := w.primaryContainer(); primary != nil {
-		return primary.problems
+	primary := w.primaryContainer()
+	switch {
+	case primary == nil:
+		return nil
+	case w.lacksProjectDir(): // the remedies of other problems need the directory
+		return []string{engine.MissingDirProblem(primary.missingProjectDir, primary.state.Name)}
 	}
-	return nil
+	return primary.problems
 }
 
 // removeWorkload deletes a workload that has no containers left. The caller holds d.mu.

@@ -29,6 +29,7 @@ func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error)
 		if d.engine.IsPodman() && info.state.Status == plan.Exited {
 			info.state.WasStopRequested = d.engine.IsStoppedByRequest(ctx, id)
 		}
+		info.missingProjectDir = d.findMissingProjectDir(ctx, info)
 		info.problems = append(info.problems, d.reconnect(ctx, info)...)
 		return info, d.keepApartFromNamesake(ctx, info)
 	}

@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
@@ -51,7 +53,8 @@ func namesFileRemedy(err error) string {
 func (d *Driver) saveNames() {
 	d.hasUnsavedNames = false
 	entries := d.names.Entries()
-	if d.opts.StateDir == "" || slices.Equal(entries, d.savedNames) {
+	isEqual := func(a, b names.Entry) bool { return reflect.DeepEqual(a, b) }
+	if d.opts.StateDir == "" || slices.EqualFunc(entries, d.savedNames, isEqual) {
 		return
 	}
 	encoded, err := json.Marshal(entries)

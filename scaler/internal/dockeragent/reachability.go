@@ -46,6 +46,10 @@ func (info *containerInfo) hasProcess() bool {
 	return info.state.Status == plan.Running || info.state.Status == plan.Paused
 }
 
+func (info *containerInfo) isStopped() bool {
+	return info.state.Status == plan.Exited || info.state.Status == plan.Created
+}
+
 func (info *containerInfo) publishesPort() bool {
 	config := cmp.Or(info.networkOwner, info.inspected).HostConfig
 	return config.PublishAllPorts || len(config.PortBindings) > 0

@@ -11,9 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
 // localNetworkIDLength tells a local network from a Swarm network, which a node lists only while it is in use there.
@@ -38,8 +36,7 @@ func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 // It never disconnects: Docker replaces the endpoint of a vanished network in one step, so an interruption cannot lose
 // the aliases or the fixed address.
 func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems []string) {
-	isStopped := info.state.Status == plan.Exited || info.state.Status == plan.Created
-	if !isStopped || d.engine.IsPodman() { // Podman refers to networks by name
+	if !info.isStopped() || d.engine.IsPodman() { // Podman refers to networks by name
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
@@ -72,15 +69,22 @@ func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems [
 func (info *containerInfo) missingNetworkProblem(name string) string {
 	problem := "its network " + name + " no longer exists; "
 	if info.project != "" && strings.HasPrefix(name, info.project+"_") {
-		return problem + "run in the project " + info.project + " (with -d --force-recreate instead of --no-start if it " +
-			"has inline configs, secrets or post_start, which --no-start can leave out): docker compose up --no-start " +
-			info.labels[compose.LabelService]
+		return problem + info.lostNetworkAdvice()
 	}
 	command := "docker network create " + name
 	if fixed := info.inspected.NetworkSettings.Networks[name].IPAMConfig; fixed != nil && fixed.IPv4Address.IsValid() {
 		command += " --subnet SUBNET (which must contain " + fixed.IPv4Address.String() + ")"
 	}
 	return problem + "start the Compose project that defines it, or if there is none, run: " + command
+}
+
+// lostNetworkAdvice covers the whole project, because its other stopped containers, such as a migration's, have lost
+// the network too, and would make each later `up` fail.
+func (info *containerInfo) lostNetworkAdvice() string {
+	if info.project == "" {
+		return info.recreateAdvice()
+	}
+	return "run in the project " + info.project + ": docker compose up -d --force-recreate"
 }
 
 func (info *containerInfo) recreateAdvice() string {
@@ -108,5 +112,5 @@ func (info *containerInfo) explainStartError(err error) error {
 	case info.inspected.NetworkSettings.Networks[match[1]] != nil: // it has never run, so Docker knows only the name
 		return fmt.Errorf("%w: %s", err, info.missingNetworkProblem(match[1]))
 	}
-	return fmt.Errorf("%w; %s", err, info.recreateAdvice())
+	return fmt.Errorf("%w; %s", err, info.lostNetworkAdvice())
 }

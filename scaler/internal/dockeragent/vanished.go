@@ -19,7 +19,8 @@ const vanishedRetention = 24 * time.Hour
 // recordSleep remembers how to bring w back if it is asleep. The caller holds d.mu.
 func (d *Driver) recordSleep(w *workload, state *wire.LocalWorkload) {
 	remedy := ""
-	if primary := w.primaryContainer(); primary != nil && state.Wanted == 0 && !state.StoppedByUser && !state.Finished {
+	isAsleep := state.Wanted == 0 && !state.StoppedByUser && !state.Finished
+	if primary := w.primaryContainer(); primary != nil && isAsleep && !w.lacksProjectDir() {
 		remedy = primary.recreateRemedy()
 	}
 	if entry := d.names[w.service()]; entry.Remedy != remedy {

@@ -460,7 +460,8 @@ func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConn
 // networks.
 func (info *containerInfo) matchesListing(listed *container.Summary) bool {
 	inspected := info.inspected
-	if len(info.problems) > 0 || listed.NetworkSettings == nil || inspected.NetworkSettings == nil {
+	hasProblems := len(info.problems) > 0 || info.missingProjectDir != ""
+	if hasProblems || listed.NetworkSettings == nil || inspected.NetworkSettings == nil {
 		return false
 	}
 	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, inspected.NetworkSettings.Networks,

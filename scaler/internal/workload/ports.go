@@ -24,7 +24,7 @@ func (s *Set) InheritPorts(owners map[int]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.portOwners = owners
-	s.snapshot = nil
+	s.invalidateSnapshot()
 }
 
 // assignPorts sets the Ports of every function that claims any. Each refused claim becomes a warning, and the

@@ -100,6 +100,7 @@ type Snapshot struct {
 	WatchGeneration int                  // how many times the watch has connected
 	GroupMembers    []string             // the sorted names of the functions in exclusive groups
 	Deleted         map[string]*Function // deleted functions whose replicas are still stopping, by key
+	Owners          orchestrator.Owners  // of the host names and edge ports
 
 	pauses      pauseState
 	nameByAlias map[string]string
@@ -138,9 +139,10 @@ type Set struct {
 	snapshot                  *Snapshot // nil if it must be rebuilt
 	// hostOwners maps each entry of SlimFaas/Host to its function, and portOwners each edge port, as of the last
 	// Snapshot.
-	hostOwners map[string]string
-	portOwners map[int]string
-	watchers   []notify.Signal
+	hostOwners   map[string]string
+	portOwners   map[int]string
+	storedOwners orchestrator.Owners // see RestoreOwners
+	watchers     []notify.Signal
 	// formerReplicas identifies the replicas of deleted workloads whose annotations are not known.
 	formerReplicas map[replicaAddress]function.Trust
 
@@ -192,7 +194,7 @@ func (s *Set) InheritHosts(owners map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hostOwners = owners
-	s.snapshot = nil
+	s.invalidateSnapshot()
 }
 
 func (s *Set) buildSnapshot() *Snapshot {
@@ -236,6 +238,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
 	warnAboutUnusedAllowLists(snapshot.Functions, len(s.ServicePorts) > 0)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
+	snapshot.Owners = orchestrator.Owners{Hosts: s.hostOwners, Ports: s.portOwners}
 	return snapshot
 }
 
@@ -269,6 +272,8 @@ func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	for _, component := range components {
 		s.setComponent(component)
 	}
+	s.hostOwners = mergeOwners(s.storedOwners.Hosts, s.hostOwners)
+	s.portOwners = mergeOwners(s.storedOwners.Ports, s.portOwners)
 	s.synced = true
 	s.watchConnected = true
 	s.watchGeneration++

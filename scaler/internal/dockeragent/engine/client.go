@@ -43,6 +43,7 @@ type Client struct {
 	options         []client.Opt
 	client          atomic.Pointer[client.Client]
 	isPodman        atomic.Bool // the engine is Podman, whose Docker API differs in details
+	isNativeDocker  atomic.Bool // see the function of that name
 	hasPodmanHeader atomic.Bool // in the response to the last ping
 }
 

@@ -20,13 +20,14 @@ func (e *Client) IsStoppedByRequest(ctx context.Context, id string) bool {
 	return e.getJSON(ctx, "/v4.0.0/libpod/containers/"+id+"/json", &inspected) == nil && inspected.State.StoppedByUser
 }
 
-// DetectPodman asks the engine for its version, and records whether it is Podman.
+// DetectPodman asks the engine for its version, and records whether it is Podman or a native Docker.
 func (e *Client) DetectPodman(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	// To report its version, Podman runs the package manager, which can take longer than the timeout.
 	if _, err := e.API().Ping(ctx, client.PingOptions{}); err == nil && e.hasPodmanHeader.Load() {
 		e.isPodman.Store(true)
+		e.isNativeDocker.Store(false)
 		return nil
 	}
 	version, err := e.API().ServerVersion(ctx, client.ServerVersionOptions{})
@@ -36,6 +37,7 @@ func (e *Client) DetectPodman(ctx context.Context) error {
 	e.isPodman.Store(slices.ContainsFunc(version.Components, func(c system.ComponentVersion) bool {
 		return c.Name == "Podman Engine"
 	}))
+	e.isNativeDocker.Store(!e.isPodman.Load() && isNativeDocker(&version))
 	return nil
 }
 

@@ -22,6 +22,8 @@ type ContainerSpec struct {
 	// FallbackImage is the name of the image if Options has its ID. It is used if that ID is gone: the containerd image
 	// store drops the old image at every build, even while containers use it.
 	FallbackImage string
+	// ProjectDir is the MountedProjectDir of the container that it copies, and SourceName that container's name.
+	ProjectDir, SourceName string
 }
 
 // SpecFromContainer returns a spec with c's image, environment, command, mounts, limits, networks, capabilities and
@@ -77,7 +79,12 @@ func SpecFromContainer(c *container.InspectResponse, name string) *ContainerSpec
 		}
 	}
 
-	spec := &ContainerSpec{Endpoints: map[string]*network.EndpointSettings{}, FallbackImage: c.Config.Image}
+	spec := &ContainerSpec{
+		Endpoints:     map[string]*network.EndpointSettings{},
+		FallbackImage: c.Config.Image,
+		ProjectDir:    MountedProjectDir(c),
+		SourceName:    strings.TrimPrefix(c.Name, "/"),
+	}
 	id := ShortID(c.ID)
 	for networkName, endpoint := range c.NetworkSettings.Networks {
 		settings := &network.EndpointSettings{

@@ -194,6 +194,13 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 // retry, or 0.
 func (r *Manager) createRunContainer(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration) {
 	name, image := tracked.name, tracked.spec.Options.Config.Image
+	if r.engine.IsDirMissing(ctx, tracked.spec.ProjectDir) {
+		return r.publishFinalState(tracked, wire.LocalRun{
+			State:       wire.LocalRunFailed,
+			Detail:      engine.MissingDirProblem(tracked.spec.ProjectDir, tracked.spec.SourceName),
+			EndedUnixMs: time.Now().UnixMilli(),
+		})
+	}
 	r.requestSlots <- struct{}{}
 	_, err := r.engine.CreateContainer(ctx, tracked.spec)
 	<-r.requestSlots

@@ -14,25 +14,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var _ orchestrator.NameKeeper = (*Driver)(nil)
+var (
+	_ orchestrator.NameKeeper = (*Driver)(nil)
+	_ orchestrator.OwnerStore = (*Driver)(nil)
+)
 
 // SettleClaim implements orchestrator.NameKeeper.
 func (d *Driver) SettleClaim(ctx context.Context, function string, granted bool) error {
 	claim := wire.LocalClaim{Function: function, Granted: granted}
-	return d.callNames(ctx, http.MethodPost, wire.LocalPathSettleClaim, claim, &struct{}{})
+	return d.callJSON(ctx, http.MethodPost, wire.LocalPathSettleClaim, claim, &struct{}{})
 }
 
 // ReleaseName implements orchestrator.NameKeeper.
 func (d *Driver) ReleaseName(ctx context.Context, name, to string) (project string, err error) {
 	var result wire.LocalRelease
-	err = d.callNames(ctx, http.MethodPost, wire.LocalPathReleaseName, wire.LocalRelease{Name: name, Project: to}, &result)
+	err = d.callJSON(ctx, http.MethodPost, wire.LocalPathReleaseName, wire.LocalRelease{Name: name, Project: to}, &result)
 	return result.Project, err
 }
 
 // Vanished implements orchestrator.NameKeeper.
 func (d *Driver) Vanished(ctx context.Context) ([]orchestrator.VanishedFunction, error) {
 	var listed []wire.LocalVanished
-	err := d.callNames(ctx, http.MethodGet, wire.LocalPathVanished, nil, &listed)
+	err := d.callJSON(ctx, http.MethodGet, wire.LocalPathVanished, nil, &listed)
 	functions := make([]orchestrator.VanishedFunction, 0, len(listed))
 	for _, f := range listed {
 		functions = append(functions, orchestrator.VanishedFunction(f))
@@ -40,9 +43,14 @@ func (d *Driver) Vanished(ctx context.Context) ([]orchestrator.VanishedFunction,
 	return functions, err
 }
 
-// callNames sends a request about names. The local supervisor and older agents lack these routes, which yields
-// orchestrator.ErrNotFound.
-func (d *Driver) callNames(ctx context.Context, method, path string, body, result any) error {
+// SaveOwners implements orchestrator.OwnerStore.
+func (d *Driver) SaveOwners(ctx context.Context, owners orchestrator.Owners) error {
+	return d.callJSON(ctx, http.MethodPost, wire.LocalPathOwners, wire.LocalOwners(owners), &struct{}{})
+}
+
+// callJSON sends a request and decodes its response. A route that the agent lacks, as the local supervisor lacks those
+// about names, yields orchestrator.ErrNotFound.
+func (d *Driver) callJSON(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var encoded bytes.Buffer

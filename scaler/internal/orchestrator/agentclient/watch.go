@@ -140,6 +140,7 @@ type workloadEventHandler struct {
 	snapshotDelivered  bool
 	snapshotWorkloads  map[string]orchestrator.Workload
 	snapshotComponents map[string]orchestrator.Component
+	snapshotOwners     orchestrator.Owners
 	deleted            map[string]orchestrator.Workload // those whose replicas are still stopping
 }
 
@@ -151,12 +152,14 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 	case w.snapshotWorkloads == nil:
 		w.snapshotWorkloads = map[string]orchestrator.Workload{}
 		w.snapshotComponents = map[string]orchestrator.Component{}
+		w.snapshotOwners = orchestrator.Owners{Hosts: map[string]string{}, Ports: map[int]string{}}
 		w.deleted = map[string]orchestrator.Workload{}
 	}
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
 			w.snapshotWorkloads[event.Workload.Name] = workloadFromWire(event.Workload)
+			w.recordOwner(event.Workload)
 			w.setStoppingReplicas(event.Workload.Name, nil)
 		}
 	case wire.LocalEventDeleted:
@@ -171,12 +174,24 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 		if sink, ok := w.sink.(orchestrator.DeletedWorkloadSink); ok {
 			sink.ResetDeletedWorkloads(mapValues(w.deleted))
 		}
+		if sink, ok := w.sink.(orchestrator.OwnerSink); ok {
+			sink.RestoreOwners(w.snapshotOwners)
+		}
 		w.sink.Reset(mapValues(w.snapshotWorkloads), mapValues(w.snapshotComponents))
 		w.snapshotWorkloads = nil
 		w.snapshotComponents = nil
 		return 0
 	}
 	return len(w.deleted) + len(w.snapshotWorkloads) + len(w.snapshotComponents)
+}
+
+func (w *workloadEventHandler) recordOwner(workload *wire.LocalWorkload) {
+	for _, host := range workload.OwnedHosts {
+		w.snapshotOwners.Hosts[host] = workload.Name
+	}
+	for _, port := range workload.OwnedPorts {
+		w.snapshotOwners.Ports[port] = workload.Name
+	}
 }
 
 // setStoppingReplicas records what remains of a deleted workload. remaining is nil if nothing does.
@@ -220,7 +235,7 @@ func componentFromWire(src *wire.LocalComponent) orchestrator.Component {
 }
 
 // mapValues returns the values in the order of their keys. A function app is thus seen before app.photos, and gets a
-// host name or port that both ask for.
+// host name or port that both ask for, unless it has an owner.
 func mapValues[V any](m map[string]V) []V {
 	values := make([]V, 0, len(m))
 	for _, key := range slices.Sorted(maps.Keys(m)) {

@@ -1,0 +1,69 @@
+package engine
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/system"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+)
+
+// absentImage is an ID that no image has.
+var absentImage = "sha256:" + strings.Repeat("0", 64)
+
+// MountedProjectDir returns the directory of c's Compose project if c mounts it or a path below it, and otherwise "".
+func MountedProjectDir(c *container.InspectResponse) string {
+	dir := path.Clean(c.Config.Labels[compose.LabelWorkingDir])
+	isBelow := func(m container.MountPoint) bool {
+		return m.Type == mount.TypeBind && strings.HasPrefix(path.Clean(m.Source)+"/", dir+"/")
+	}
+	if !path.IsAbs(dir) || !slices.ContainsFunc(c.Mounts, isBelow) {
+		return ""
+	}
+	return dir
+}
+
+// IsDirMissing reports whether the engine says that a directory does not exist on its host. A start would create the
+// mounted paths anew, and empty. The result is false if dir is empty, or in case of any doubt.
+//
+// It asks for a container that mounts dir and has no image. Docker checks the mount first, and creates nothing.
+func (e *Client) IsDirMissing(ctx context.Context, dir string) bool {
+	if dir == "" || !e.isNativeDocker.Load() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	_, err := e.API().ContainerCreate(ctx, client.ContainerCreateOptions{
+		Config:     &container.Config{Image: absentImage},
+		HostConfig: &container.HostConfig{Mounts: []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: "/probe"}}},
+	})
+	return errdefs.IsInvalidArgument(err) && strings.HasSuffix(err.Error(), "bind source path does not exist: "+dir)
+}
+
+// isNativeDocker reports whether an engine is Docker on Linux, and sees its user's paths directly. Docker Desktop and
+// its like translate them, and have both created a missing path and called an existing one missing.
+func isNativeDocker(version *client.ServerVersionResult) bool {
+	i := slices.IndexFunc(version.Components, isDockerEngine)
+	if i < 0 || version.Os != "linux" {
+		return false
+	}
+	platform := strings.ToLower(version.Platform.Name + " " + version.Components[i].Details["KernelVersion"])
+	return !slices.ContainsFunc([]string{"desktop", "linuxkit", "microsoft", "orbstack"}, func(word string) bool {
+		return strings.Contains(platform, word)
+	})
+}
+
+func isDockerEngine(c system.ComponentVersion) bool { return c.Name == "Engine" }
+
+// MissingDirProblem says why the named container is not started, and what to do.
+func MissingDirProblem(dir, containerName string) string {
+	return "its project directory " + dir + " no longer exists, so it would start without its files; " +
+		"move the directory back, or if the project has moved or is deleted, run: docker rm " + containerName
+}

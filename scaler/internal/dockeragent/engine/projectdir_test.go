@@ -1,0 +1,79 @@
+package engine
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+)
+
+func TestMountedProjectDir(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		dir          string
+		kind         mount.Type
+		source, want string
+	}{
+		{"/srv/notes", mount.TypeBind, "/srv/notes/data", "/srv/notes"},
+		{"/srv/notes/", mount.TypeBind, "/srv/notes", "/srv/notes"},
+		{"/srv/notes", mount.TypeBind, "/srv/notes-data", ""},
+		{"/srv/notes", mount.TypeBind, "/srv/notes/../data", ""},
+		{"/var/lib", mount.TypeVolume, "/var/lib/docker/volumes/data/_data", ""},
+		{"", mount.TypeBind, "/srv/notes", ""},
+	} {
+		got := MountedProjectDir(&container.InspectResponse{
+			Config: &container.Config{Labels: map[string]string{compose.LabelWorkingDir: c.dir}},
+			Mounts: []container.MountPoint{{Type: c.kind, Source: c.source}},
+		})
+		if got != c.want {
+			t.Errorf("with the %s %s in the project %q, the directory = %q, want %q", c.kind, c.source, c.dir, got, c.want)
+		}
+	}
+}
+
+func TestOnlyNativeDockerCallsADirectoryMissing(t *testing.T) {
+	t.Parallel()
+	const invalid = `invalid mount config for type "bind": `
+	const missing = invalid + "bind source path does not exist: /srv/notes"
+	const native = "Docker Engine - Community"
+	for name, c := range map[string]struct {
+		platform, component, kernel string
+		status                      int
+		message                     string
+		want                        bool
+	}{
+		"missing":        {native, "Engine", "6.1.0-28-amd64", http.StatusBadRequest, missing, true},
+		"Debian's build": {"", "Engine", "6.1.0-28-amd64", http.StatusBadRequest, missing, true},
+		"present":        {native, "Engine", "6.1.0", http.StatusNotFound, "No such image: " + absentImage, false},
+		"unreadable":     {native, "Engine", "6.1.0", http.StatusBadRequest, invalid + "permission denied", false},
+		"another path":   {native, "Engine", "6.1.0", http.StatusBadRequest, missing + "2", false},
+		"socket proxy":   {native, "Engine", "6.1.0", http.StatusForbidden, "Forbidden", false},
+		"Docker Desktop": {"Docker Desktop 4.26.1 (131620)", "Engine", "6.5.11", http.StatusBadRequest, missing, false},
+		"older Desktop":  {native, "Engine", "5.10.47-linuxkit", http.StatusBadRequest, missing, false},
+		"WSL":            {native, "Engine", "5.15.133.1-microsoft-standard-WSL2", http.StatusBadRequest, missing, false},
+		"Podman":         {"linux/amd64/debian-12", "Podman Engine", "6.1.0", http.StatusBadRequest, missing, false},
+	} {
+		e := newClientOf(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Api-Version", "1.44")
+			w.Header().Set("Content-Type", "application/json")
+			if strings.HasSuffix(r.URL.Path, "/containers/create") {
+				w.WriteHeader(c.status)
+				fmt.Fprintf(w, `{"message": %q}`, c.message)
+				return
+			}
+			fmt.Fprintf(w, `{"Os": "linux", "Platform": {"Name": %q},
+				"Components": [{"Name": %q, "Details": {"KernelVersion": %q}}]}`, c.platform, c.component, c.kernel)
+		})
+		if err := e.DetectPodman(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := e.IsDirMissing(t.Context(), "/srv/notes"); got != c.want {
+			t.Errorf("%s: IsDirMissing = %t, want %t", name, got, c.want)
+		}
+	}
+}
