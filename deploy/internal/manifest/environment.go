@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -66,8 +68,8 @@ func reloadEnvironment(
 // control, and other tools skip lines that they cannot parse, so problems are only warnings.
 func loadEnvFile(path string, overrides, inheritedEnv Variables) (map[string]string, []Problem) {
 	var warnings []Problem
-	content, err := readFileWithLimit(path)
-	if err != nil && (!errors.Is(err, fs.ErrNotExist) || !isProcfileEnv(path)) {
+	content, err := readEnvFileIfRequired(path)
+	if err != nil {
 		warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("env file cannot be read: %v", err)})
 	}
 	env, invalidLines := parseEnvFile(content, overrides, inheritedEnv)
@@ -84,6 +86,37 @@ func loadEnvFile(path string, overrides, inheritedEnv Variables) (map[string]str
 	}
 	maps.Copy(env, overrides)
 	return env, warnings
+}
+
+// readEnvFileIfRequired returns the content of an env file. The absence of an optional one is no error.
+func readEnvFileIfRequired(path string) (string, error) {
+	content, err := readFileWithLimit(path)
+	if errors.Is(err, fs.ErrNotExist) && isProcfileEnv(path) {
+		return "", nil
+	}
+	return content, err
+}
+
+// UnreadableEnvFileWarning returns a warning with a remedy if this process cannot read an env file, and otherwise "".
+// path may be empty.
+func UnreadableEnvFileWarning(path string) string {
+	if path == "" || isStream(path) {
+		return ""
+	}
+	_, err := readEnvFileIfRequired(path)
+	if err == nil {
+		return ""
+	}
+	remedy := "correct the file or its path"
+	if errors.Is(err, fs.ErrPermission) {
+		name := strconv.Itoa(os.Getuid())
+		if current, err := user.Current(); err == nil {
+			name = current.Username
+		}
+		remedy = "let the user " + name + " read it"
+	}
+	return fmt.Sprintf("its environmentFile %s cannot be read (%v), so it starts without those variables; "+
+		"%s, which takes effect at the next start", path, err, remedy)
 }
 
 // isProcfileEnv reports whether path is the .env beside a Procfile, which is optional by convention.

@@ -28,6 +28,7 @@ func (s *stack) startProcess(proc manifest.Process, port int, projectURL func() 
 	})
 	r.isHelper = true
 	r.port = port
+	r.envFile = proc.EnvironmentFile
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
 		// The owner tells the user which process a message is about.
 		switch owner := notice.ProcessOwner(proc.Name); {

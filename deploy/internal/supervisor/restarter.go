@@ -56,6 +56,9 @@ type restarter struct {
 	failure        string
 	recoveryUptime time.Duration
 
+	envFile string // of a helper; empty if it has none
+	warning string // why envFile could not be read at the last start; only run uses it
+
 	port          int // the port of a helper's manifest entry; 0 if none
 	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
 
@@ -90,7 +93,7 @@ func (r *restarter) run() {
 				r.failure = reason
 				r.recoveryUptime = min(max(2*time.Since(startedAt), backoffResetUptime), maxRecoveryUptime)
 			}
-			r.publishStatus(wire.LocalComponent{Name: r.name, Failure: r.failure})
+			r.publishStatus(wire.LocalComponent{Name: r.name, Failure: r.failure, Warning: r.warning})
 			if r.onExit != nil {
 				r.onExit(reason, exitCount, willRestart)
 			}
@@ -135,6 +138,7 @@ func (r *restarter) runOnce(exitCount int) (reason string, failed, stopped bool)
 	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
 	default:
 	}
+	r.warning = manifest.UnreadableEnvFileWarning(r.envFile)
 	p, err := r.processManager.Start(r.buildSpec())
 	if err != nil {
 		return err.Error(), true, false
@@ -165,7 +169,7 @@ func (r *restarter) awaitExit(p *process.Process) bool {
 		recovered = time.After(r.recoveryUptime)
 	}
 	for {
-		r.publishStatus(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true, Failure: r.failure})
+		r.publishStatus(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true, Failure: r.failure, Warning: r.warning})
 		select {
 		case <-recovered:
 			r.failure = ""

@@ -56,7 +56,20 @@ func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	if err != nil { // cannot happen: the configuration holds only strings and numbers
 		r.opts.Log.Error("encoding job configuration failed", "job", j.Name, "err", err)
 	}
-	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: j.Problems}
+	problems := j.Problems
+	if warning := manifest.UnreadableEnvFileWarning(j.EnvironmentFile); warning != "" {
+		problems = append(slices.Clone(problems), warning)
+	}
+	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: problems}
+}
+
+// republishJob publishes a job again if it has an env file, which may have become readable or unreadable.
+func (r *Runner) republishJob(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if j, exists := r.jobs[name]; exists && j.EnvironmentFile != "" {
+		r.runStates.PublishJob(r.describeJob(j))
+	}
 }
 
 // jobPresence tells whether the job of a run is still among the Runner's jobs.

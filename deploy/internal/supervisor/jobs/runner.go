@@ -272,6 +272,7 @@ func (r *Runner) runAttempt(
 			published.StartedUnixMs = time.Now().UnixMilli()
 		}
 	})
+	r.republishJob(j.Name)
 	process, err := r.opts.ProcessManager.Start(process.Spec{
 		Name:            rn.name,
 		Argv:            slices.Concat(j.Command, rn.effectiveConfig.Args),

@@ -78,6 +78,16 @@ type workload struct {
 	refusesCalls          bool      // see RefuseCalls
 
 	portNotice portNotice
+	// envFileWarning says why the env file could not be read at the last start, or before the first when it was added.
+	envFileWarning string
+}
+
+func newWorkload(fn manifest.Function) *workload {
+	return &workload{
+		fn:             fn,
+		replicas:       map[int]*replica{},
+		envFileWarning: manifest.UnreadableEnvFileWarning(fn.EnvironmentFile),
+	}
 }
 
 // replica is one numbered replica of a workload. It runs one process at a time, and starts a new one after a
@@ -127,7 +137,7 @@ func New(o Options, functions []manifest.Function) *Fleet {
 
 // register adds and publishes a function without replicas. f.mu must be held, unless f is not shared yet.
 func (f *Fleet) register(fn manifest.Function) *workload {
-	w := &workload{fn: fn, replicas: map[int]*replica{}}
+	w := newWorkload(fn)
 	f.workloads[fn.Name] = w
 	position, _ := slices.BinarySearch(f.sortedNames, fn.Name)
 	f.sortedNames = slices.Insert(f.sortedNames, position, fn.Name)
@@ -357,6 +367,9 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 		ConfigID:        w.configID,
 		AddedHost:       w.fn.AddedHost,
 		NameIsAmbiguous: slices.Contains(f.ambiguousNames, w.fn.Name),
+	}
+	if w.envFileWarning != "" {
+		out.Warnings = []string{w.envFileWarning}
 	}
 	if w.refusesCalls && len(w.activeReplicas()) == 0 {
 		out.Unreachable = "its project is stopping"

@@ -144,7 +144,8 @@ func (f *Fleet) Replace(fn manifest.Function, viaScaler bool) (wasAwake bool) {
 	}
 	isPaused := f.opts.IsPaused != nil && f.opts.IsPaused(fn.Name)
 	wasAwake = old.desiredReplicas > 0 && !isPaused
-	w := &workload{fn: fn, replicas: map[int]*replica{}, scaledForRestart: wasAwake}
+	w := newWorkload(fn)
+	w.scaledForRestart = wasAwake
 	w.configID = strconv.FormatUint(old.revision, 10)
 	f.workloads[fn.Name] = w
 	f.startInitialReplicas(w)

@@ -117,6 +117,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	if err != nil {
 		f.opts.Log.Warn("cannot list listening sockets; assuming the function uses PORT", "fn", w.fn.Name, "err", err)
 	}
+	f.updateEnvFileWarning(w)
 	p, err := f.opts.ProcessManager.Start(f.processSpec(w.fn, r, port))
 	if err != nil {
 		return processOutcome{reason: err.Error(), cause: function.CauseCannotRun}
@@ -279,6 +280,14 @@ func (f *Fleet) monitorDebugReplica(w *workload, r *replica) {
 	m := f.newMonitor(w, r, time.Now())
 	m.host, m.port = u.Hostname(), port
 	m.run()
+}
+
+// updateEnvFileWarning records whether w's env file can be read now. The replica's next state publishes it.
+func (f *Fleet) updateEnvFileWarning(w *workload) {
+	warning := manifest.UnreadableEnvFileWarning(w.fn.EnvironmentFile)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w.envFileWarning = warning
 }
 
 // processSpec returns the spec for a replica's process, with placeholders expanded and the environment
