@@ -41,8 +41,8 @@ type localTarget struct {
 }
 
 // choose returns the installation of this command, and selects it at the first call. In order, it uses the namespace,
-// SLIMFAAS_URL, the local stack of the working directory, and the default ports. names are the command's arguments,
-// because a qualified one selects the shared stack.
+// SLIMFAAS_URL, the local stack of the working directory, this user's systemd service, and the default ports. names are
+// the command's arguments, because a qualified one selects the shared stack.
 func (connector *edgeConnector) choose(ctx context.Context, names ...string) (*installation, error) {
 	if connector.chosen != nil {
 		return connector.chosen, nil
@@ -102,6 +102,9 @@ func (connector *edgeConnector) findStackAt(ctx context.Context, address string)
 			return &localTarget{Stack: stack, url: address}
 		}
 	}
+	if service, isRunning := local.OpenService(ctx); isRunning && isEdgePort(service, port) {
+		return &localTarget{Stack: service, url: address}
+	}
 	return nil
 }
 
@@ -121,7 +124,10 @@ func (connector *edgeConnector) findStackOfDirectory(ctx context.Context, names 
 		if slices.ContainsFunc(names, isAmbiguous) && local.MayBeRunning(ctx, scope.StackDir) {
 			return nil, errors.New("the local stack did not respond in time, so nothing was sent; try again")
 		}
-		return connector.findOnDefaultPorts(ctx, scope), nil
+		if target := connector.findOnDefaultPorts(ctx, scope); target != nil {
+			return target, nil
+		}
+		return findService(ctx), nil
 	case 1:
 		target := &localTarget{Stack: stacks[0], url: stacks[0].Status.URL}
 		if target.Dir == scope.StackDir {
@@ -152,6 +158,20 @@ func (connector *edgeConnector) findOnDefaultPorts(ctx context.Context, shared *
 		}
 	}
 	return nil
+}
+
+// findService returns the stack of the systemd service if it runs as this user, and otherwise nil. Like the default
+// ports, on which other users reach it, it prefers the internal port.
+func findService(ctx context.Context) *localTarget {
+	stack, isRunning := local.OpenService(ctx)
+	if !isRunning {
+		return nil
+	}
+	target := &localTarget{Stack: stack, url: stack.Status.URL}
+	if port := readStateFile[map[string]map[string]int](stack, "ports.json")["edge-0"]["internal"]; port > 0 {
+		target.url = "http://127.0.0.1:" + strconv.Itoa(port)
+	}
+	return target
 }
 
 // isEdgePort reports whether one of a stack's edges listens on port.

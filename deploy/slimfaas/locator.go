@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -77,9 +78,9 @@ func (connector *edgeConnector) connect(ctx context.Context) (*cli.Edge, error) 
 		}
 		edge.Close()
 	}
-	return nil, errors.New(
+	return nil, local.WithServiceAdvice(errors.New(
 		"SlimFaas is not running on this machine: start it with `slimfaas up`, " +
-			"or select another installation with -n NAMESPACE (Kubernetes) or SLIMFAAS_URL")
+			"or select another installation with -n NAMESPACE (Kubernetes) or SLIMFAAS_URL"))
 }
 
 // forwardedAddress matches the local address in the output of `kubectl port-forward`.

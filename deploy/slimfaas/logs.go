@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 )
@@ -30,7 +31,7 @@ func (connector *edgeConnector) CopyLogs(c *cobra.Command, kind cli.Kind, name s
 	}
 	if kind == cli.KindProcess {
 		if chosen.stack == nil {
-			return cli.UnknownProcessError(name)
+			return local.WithServiceAdvice(cli.UnknownProcessError(name))
 		}
 		return processLogs{chosen.stack.Dir}.copyLog(c.Context(), c.OutOrStdout(), name, options)
 	}
@@ -67,7 +68,10 @@ func (in *installation) logReaders(
 		return nil, fmt.Errorf("the installation in SLIMFAAS_URL does not serve the log of %s: read it on that host, "+
 			"add -n NAMESPACE for Kubernetes, or unset SLIMFAAS_URL for the installation on this machine", name)
 	}
-	containers, err := containersOf(ctx, name)
+	containers, err := findContainers(ctx, kind, name)
+	if err != nil {
+		err = local.WithServiceAdvice(err)
+	}
 	var readers []func() error
 	for _, id := range containers {
 		argv := slices.Concat([]string{"docker", "logs"}, logFlags(options, "--since"), []string{id})
@@ -165,6 +169,39 @@ func logFiles(dir, name string) (files []string, err error) {
 		return nil, fmt.Errorf("%q has no log yet in %s", name, dir)
 	}
 	return files, nil
+}
+
+// findContainers returns the IDs of the containers that have the log of a function or component. The all-in-one
+// container has those of all components. While it runs, a service named queue is somebody's application.
+func findContainers(ctx context.Context, kind cli.Kind, name string) ([]string, error) {
+	if kind != cli.KindComponent {
+		return containersOf(ctx, name)
+	}
+	running, stopped := allInOneContainers(ctx)
+	if len(running) > 0 {
+		return running, nil
+	}
+	ids, err := containersOf(ctx, name)
+	if err != nil && len(stopped) > 0 {
+		return stopped, nil
+	}
+	return ids, err
+}
+
+// allInOneContainers returns the IDs of the containers that run the whole of SlimFaas.
+func allInOneContainers(ctx context.Context) (running, stopped []string) {
+	// containersOf reports that Docker does not respond.
+	out, _ := exec.CommandContext(ctx, "docker", "ps", "-a", "--format", "{{.ID}} {{.State}} {{.Command}}").Output()
+	for line := range strings.Lines(string(out)) {
+		switch fields := strings.Fields(line); {
+		case len(fields) != 3 || strings.Trim(fields[2], `"`) != "/allinone":
+		case fields[1] == "running":
+			running = append(running, fields[0])
+		default:
+			stopped = append(stopped, fields[0])
+		}
+	}
+	return running, stopped
 }
 
 // containersOf returns the IDs of a Compose service's containers and of the copies that SlimFaas started as

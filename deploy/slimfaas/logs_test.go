@@ -53,3 +53,23 @@ esac
 		}
 	}
 }
+
+func TestComponentLogsComeFromTheAllInOneContainer(t *testing.T) {
+	// This stub for docker also has a Compose service with the requested name.
+	const script = `#!/bin/sh
+case "$*" in
+logs*) echo "$*" ;;
+*--format*) echo 'old exited "/allinone"'; echo 'new running "/allinone"'; echo 'laravel running "php artisan"' ;;
+*) echo laravel ;;
+esac
+`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "docker"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	_, out, errOutput := runCLI(t, nil, "logs", "queue", "--tail", "5")
+	if want := "logs --tail 5 new\n"; out != want {
+		t.Errorf("arguments of docker = %q, want %q; stderr: %s", out, want, errOutput)
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -46,10 +47,14 @@ func (connector *edgeConnector) Resolve(c *cobra.Command, names []string, kinds 
 // ExplainUnknown implements cli.Platform.
 func (connector *edgeConnector) ExplainUnknown(name string) error {
 	stack := connector.chosenStack()
-	if stack == nil {
-		return nil
+	if stack != nil {
+		return stack.unknownNameErrs[name[strings.IndexByte(name, '/')+1:]]
 	}
-	return stack.unknownNameErrs[name[strings.IndexByte(name, '/')+1:]]
+	if chosen := connector.chosen; chosen != nil && *chosen == (installation{}) && local.ServiceHasState() {
+		return local.WithServiceAdvice(fmt.Errorf("function or job %q %w; `slimfaas ls` lists the functions, "+
+			"but shows processes only to the user who runs them", name, cli.ErrUnknownName))
+	}
+	return nil
 }
 
 // Suggester implements cli.Platform.

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 )
 
 // cutQueueCommand returns the arguments for the queue program, if args are those of `slimfaas queue`. As in other
@@ -66,9 +68,11 @@ func locateQueue(ctx context.Context, args, environ []string) ([]string, error) 
 	stack := chosen.stack
 	switch {
 	case stack == nil && chosen.url != "":
-		return nil, errors.New("SLIMFAAS_URL does not name the local stack: unset it; " + otherPlatforms)
+		return nil, local.WithServiceAdvice(
+			errors.New("SLIMFAAS_URL does not name the local stack: unset it; " + otherPlatforms))
 	case stack == nil:
-		return nil, errors.New("no local stack is running: on a laptop, start it with `slimfaas up`; " + otherPlatforms)
+		return nil, local.WithServiceAdvice(
+			errors.New("no local stack is running: on a laptop, start it with `slimfaas up`; " + otherPlatforms))
 	}
 	var ports map[string]map[string]int
 	content, err := os.ReadFile(filepath.Join(stack.Dir, "ports.json"))

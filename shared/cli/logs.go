@@ -158,6 +158,10 @@ func (cs commandSet) printLog(c *cobra.Command, args []string, opts Logs) error 
 		return err
 	}
 	edgeErr := cs.withEdge(c, func(ctx context.Context, e *Edge) error { return e.Logs(ctx, c.OutOrStdout(), opts) })
+	if cs.platform == nil && wire.IsComponentName(args[0]) && errors.Is(edgeErr, ErrUnknownName) {
+		return fmt.Errorf("this program cannot read the log of SlimFaas itself; run %s",
+			wire.Suggester{Program: "edge"}.Command("logs", "", args[0]))
+	}
 	if cs.platform == nil || opts.Run != "" || !IsLogsUnavailable(edgeErr) {
 		return edgeErr
 	}

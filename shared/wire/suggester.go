@@ -24,7 +24,12 @@ func IsComponentName(name string) bool { return componentNamePattern.MatchString
 
 // Command returns a command in backquotes, such as `slimfaas calls rm api.slimfaas --all`.
 func (s Suggester) Command(verb, name string, args ...string) string {
-	return "`" + s.Line(verb, name, args...) + "`"
+	line := s.Line(verb, name, args...)
+	words := strings.Fields(line)
+	if len(words) == 3 && words[0] == "edge" && words[1] == "logs" && IsComponentName(words[2]) {
+		return "`docker logs CONTAINER` (on Kubernetes, `kubectl logs POD`)" // the edge's executable cannot read them
+	}
+	return "`" + line + "`"
 }
 
 // Line is like Command, without the backquotes. name may be empty.

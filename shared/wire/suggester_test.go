@@ -14,6 +14,11 @@ func TestSuggesterQualifiesOnlyAmbiguousNames(t *testing.T) {
 		{s.Line("logs", "api.slimfaas"), "slimfaas logs api.slimfaas"},
 		{s.Line("dead-letters ls", ""), "slimfaas dead-letters ls"},
 		{Suggester{Program: "edge"}.Line("resume", "api"), "edge resume api"},
+		{Suggester{Program: "edge"}.Command("logs", "queue"), "`edge logs function/queue`"},
+		{
+			Suggester{Program: "edge"}.Command("logs scaler", ""),
+			"`docker logs CONTAINER` (on Kubernetes, `kubectl logs POD`)",
+		},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("got %q, want %q", c[0], c[1])

@@ -4,6 +4,8 @@ package local
 
 import (
 	"os"
+	"os/user"
+	"strconv"
 	"syscall"
 )
 
@@ -17,4 +19,21 @@ func ownedByCurrentUser(path string) bool {
 	}
 	file, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(file.Uid) == os.Getuid()
+}
+
+// ownerName returns the name of a file's owner, or "" if that is unknown.
+func ownerName(path string) string {
+	info, err := os.Stat(path)
+	if err != nil {
+		return ""
+	}
+	file, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return ""
+	}
+	owner, err := user.LookupId(strconv.Itoa(int(file.Uid)))
+	if err != nil {
+		return ""
+	}
+	return owner.Username
 }

@@ -4,3 +4,6 @@ package local
 // false, because it only checks the files of a local stack (SlimFaas run as plain processes), which cannot
 // run there.
 func ownedByCurrentUser(string) bool { return false }
+
+// ownerName returns "", because Windows has no systemd service whose user could be named.
+func ownerName(string) string { return "" }

@@ -173,8 +173,11 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		if running := FindRunningStacks(ctx, workDir, o.environ); len(running) > 0 {
 			return running[0].Status, nil
 		}
-		return wire.LocalStatus{}, errors.New("no local stack is running here; start one with `slimfaas up`, " +
-			"or specify its manifest with -f or its state directory with --state")
+		if stack, isRunning := OpenService(ctx); isRunning {
+			return stack.Status, nil
+		}
+		return wire.LocalStatus{}, WithServiceAdvice(errors.New("no local stack is running here; start one with " +
+			"`slimfaas up`, or specify its manifest with -f or its state directory with --state"))
 	}
 	m, err := o.readManifest()
 	if err != nil {
@@ -191,7 +194,10 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 			return stack.Status, nil
 		}
 	}
-	return status, err
+	if stack, isRunning := OpenService(ctx); isRunning && stack.Status.Name == m.Name {
+		return stack.Status, nil
+	}
+	return status, WithServiceAdvice(err)
 }
 
 // hasAnyFunction reports whether the stack has a function with the name of one of the given functions.
