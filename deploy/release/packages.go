@@ -103,11 +103,12 @@ func (r *release) packageContents(t target, format string) (files.Contents, erro
 	if format == "rpm" {
 		zshCompletionPath = "/usr/share/zsh/site-functions/_slimfaas"
 	}
-	for _, dir := range []string{"/etc/slimfaas", "/usr/share/doc/slimfaas"} { // owned by the package
+	for _, dir := range []string{"/etc/slimfaas", "/usr/lib/slimfaas", "/usr/share/doc/slimfaas"} { // owned by the package
 		addContent("", dir, files.TypeDir, 0o755)
 	}
 	addContent(r.cliPath(t), "/usr/bin/slimfaas", "", 0o755)
 	addContent(filepath.Join(packageFilesDir, "slimfaas.service"), "/usr/lib/systemd/system/slimfaas.service", "", 0o644)
+	addContent(filepath.Join(packageFilesDir, "prepare-state"), "/usr/lib/slimfaas/prepare-state", "", 0o755)
 	addContent(filepath.Join(packageFilesDir, "slimfaas.local.yaml"), "/etc/slimfaas/slimfaas.local.yaml",
 		files.TypeConfigNoReplace, 0o644)
 	addContent(filepath.Join(completionDir, "slimfaas.bash"), "/usr/share/bash-completion/completions/slimfaas", "", 0o644)

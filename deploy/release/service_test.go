@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -24,12 +25,23 @@ func TestServiceSettings(t *testing.T) {
 	if settings["OOMPolicy"] != "continue" {
 		t.Errorf("OOMPolicy is %q: one function that runs out of memory would stop all others", settings["OOMPolicy"])
 	}
-	stateDir := "/var/lib/" + settings["StateDirectory"]
-	if settings["Environment"] != "HOME="+stateDir {
+	stateDir := strings.TrimPrefix(settings["ReadWritePaths"], "-")
+	if !slices.Contains(strings.Fields(settings["Environment"]), "HOME="+stateDir) {
 		t.Errorf("Environment is %q, but only %s can be a writable home", settings["Environment"], stateDir)
 	}
 	if got, want := settings["ExecPaths"], "-"+stateDir; got != want {
-		t.Errorf("ExecPaths = %q, want %q, because systemd 257 mounts the home directory noexec", got, want)
+		t.Errorf("ExecPaths = %q, want %q, because the home directory may be mounted noexec", got, want)
+	}
+	if got := settings["StateDirectory"]; got != "" {
+		t.Errorf("StateDirectory = %q, want none, because systemd would make it a symbolic link", got)
+	}
+	if got := settings["DynamicUser"]; got != "yes" {
+		t.Errorf("DynamicUser = %q, want yes, which provides the sandbox", got)
+	}
+	for _, name := range []string{"ProtectSystem", "ProtectHome", "PrivateTmp", "NoNewPrivileges"} {
+		if got := settings[name]; got != "" {
+			t.Errorf("%s = %q, want none, because DynamicUser=no in a drop-in would not lift it", name, got)
+		}
 	}
 	manifest, err := os.ReadFile("package/slimfaas.local.yaml")
 	if err != nil {

@@ -133,9 +133,9 @@ func TestPackagedSystemdServiceIsValid(t *testing.T) {
 	}
 	root := t.TempDir()
 	runShell(t, `dpkg -x "$1" "$2"`, file, root)
-	// systemd-analyze checks that the executable exists, so point the unit at the extracted one.
+	// systemd-analyze checks that the executables exist, so point the unit at the extracted ones.
 	if output := runShell(t,
-		`cd "$1" && sed "s#=/usr/bin/#=$1/usr/bin/#" usr/lib/systemd/system/slimfaas.service >slimfaas.service &&
+		`cd "$1" && sed -E "s#=(\+?)/usr/#=\1$1/usr/#" usr/lib/systemd/system/slimfaas.service >slimfaas.service &&
 		systemd-analyze verify --man=no ./slimfaas.service 2>&1 | grep slimfaas || true`, root); output != "" {
 		t.Errorf("systemd-analyze verify printed %q, want nothing about slimfaas", output)
 	}
