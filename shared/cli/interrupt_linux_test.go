@@ -65,7 +65,9 @@ func TestCtrlCEndsTheScriptThatCalledLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			screen, terminal := testkit.OpenPTY(t, 80)
-			shell := exec.CommandContext(t.Context(), "bash", "-c", lock+c.redirection+`; echo "next after $?"`, os.Args[0])
+			script := lock + c.redirection + `; echo "next after $?"`
+			// A test that a script has started in the background inherits an ignored SIGINT.
+			shell := exec.CommandContext(t.Context(), "env", "--default-signal=INT", "bash", "-c", script, os.Args[0])
 			shell.Env = append(os.Environ(), "LOCKED_SCRIPT="+c.locked)
 			shell.Stdin, shell.Stdout, shell.Stderr = terminal, terminal, terminal
 			shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}

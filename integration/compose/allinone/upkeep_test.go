@@ -77,7 +77,6 @@ func expectOnlySite(t *testing.T, v *visitor, want string) {
 }
 
 func TestRenamedProjectIsNotWokenEmpty(t *testing.T) {
-	testkit.SkipIfShort(t)
 	importSiteImage(t)
 	startOnProxyNetwork(t)
 	old := startSite(t, "notes", "")
