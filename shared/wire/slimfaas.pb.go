@@ -447,6 +447,7 @@ const (
 	NoteKind_NOTE_KIND_FUNCTION_VANISHED NoteKind = 3
 	NoteKind_NOTE_KIND_KEDA_CONFLICT     NoteKind = 4 // both KEDA and SlimFaas scale the function
 	NoteKind_NOTE_KIND_CANNOT_WAKE       NoteKind = 5 // the detail says why, and gives the command that ends it
+	NoteKind_NOTE_KIND_RUN_NOT_CREATED   NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
 )
 
 // Enum value maps for NoteKind.
@@ -458,6 +459,7 @@ var (
 		3: "NOTE_KIND_FUNCTION_VANISHED",
 		4: "NOTE_KIND_KEDA_CONFLICT",
 		5: "NOTE_KIND_CANNOT_WAKE",
+		6: "NOTE_KIND_RUN_NOT_CREATED",
 	}
 	NoteKind_value = map[string]int32{
 		"NOTE_KIND_UNSPECIFIED":        0,
@@ -466,6 +468,7 @@ var (
 		"NOTE_KIND_FUNCTION_VANISHED":  3,
 		"NOTE_KIND_KEDA_CONFLICT":      4,
 		"NOTE_KIND_CANNOT_WAKE":        5,
+		"NOTE_KIND_RUN_NOT_CREATED":    6,
 	}
 )
 
@@ -12782,14 +12785,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\xba\x01\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*\xd9\x01\n" +
 	"\bNoteKind\x12\x19\n" +
 	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
 	"\x14NOTE_KIND_GROUP_WAIT\x10\x02\x12\x1f\n" +
 	"\x1bNOTE_KIND_FUNCTION_VANISHED\x10\x03\x12\x1b\n" +
 	"\x17NOTE_KIND_KEDA_CONFLICT\x10\x04\x12\x19\n" +
-	"\x15NOTE_KIND_CANNOT_WAKE\x10\x05*f\n" +
+	"\x15NOTE_KIND_CANNOT_WAKE\x10\x05\x12\x1d\n" +
+	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06*f\n" +
 	"\vNestedCalls\x12\x1c\n" +
 	"\x18NESTED_CALLS_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aNESTED_CALLS_FROM_DRAINING\x10\x01\x12\x19\n" +

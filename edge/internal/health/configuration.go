@@ -46,10 +46,11 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 			check.Summary = "no request of the scalers was denied"
 		}
 		for _, p := range scaler.Status.GetMissingPermissions() {
-			role := "a Role in that namespace that is bound to the scaler"
+			remedy := "If the namespace was recreated or has lost the scaler's RoleBindings, apply the Helm chart or " +
+				"your overlay again. Otherwise add this rule to a Role in that namespace that is bound to the scaler: "
 			scope := "namespace " + p.GetNamespace()
 			if p.GetNamespace() == "" {
-				role = "the scaler's ClusterRole"
+				remedy = "Add this rule to the scaler's ClusterRole: "
 				scope = "all namespaces"
 			}
 			text := fmt.Sprintf("The scaler was denied access to %s in %s.", p.GetResource(), scope)
@@ -62,7 +63,7 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 				Severity: Warning,
 				Text:     text,
 				Reason:   formatDetail("As a result, ", p.GetImpact()),
-				Remedy:   fmt.Sprintf("Add this rule to %s: %s", role, p.GetRule()),
+				Remedy:   remedy + p.GetRule(),
 			})
 		}
 	}

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -44,6 +45,14 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Text = name + " cannot wake, because its deployment is unfinished."
 				note.Reason = formatDetail("Cause: ", n.GetDetail())
 				note.Remedy = "Finish the deployment with that command."
+			case wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED:
+				if isReportedAsWaiting(in.Schedules, n.GetJob()) {
+					continue
+				}
+				note.Kind = RunWaiting
+				note.Text = fmt.Sprintf("A run of job %s cannot start.", n.GetJob())
+				note.Reason = formatDetail("Cause: ", n.GetDetail())
+				note.Remedy = "Remove the cause, and the run starts by itself."
 			default:
 				continue
 			}
@@ -51,4 +60,12 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 		}
 	}
 	return notes
+}
+
+// isReportedAsWaiting reports whether the queue says that a run of the job has waited too long. report may be nil.
+func isReportedAsWaiting(report *wire.ScheduleReport, job string) bool {
+	reported := slices.Concat(report.GetWaiting(), report.GetFailing())
+	return slices.ContainsFunc(reported, func(f *wire.ScheduleFailure) bool {
+		return f.GetJob() == job && f.GetCause() == wire.ScheduleCause_SCHEDULE_CAUSE_NOT_STARTED
+	})
 }

@@ -70,7 +70,7 @@ func TestRunWithoutItsJobIsExplained(t *testing.T) {
 		kubectl(t, "delete", "-n", namespace, "--ignore-not-found", "cronjob/unlucky", "quota/no-jobs")
 	})
 	id := startJob(t, "unlucky", `{}`)
-	for _, command := range [][]string{{"explain", "job/unlucky"}} {
+	for _, command := range [][]string{{"explain", "job/unlucky"}, {"doctor"}} {
 		eventually(t, 30*time.Second, command[0]+" gives the API server's reason", func() error {
 			out, _ := tryKubectl(t.Context(), "",
 				append([]string{"exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge"}, command...)...)

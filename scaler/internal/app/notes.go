@@ -26,6 +26,10 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 			}
 		}
 	}
+	startErrors := a.jobs.StartErrors()
+	for _, name := range slices.Sorted(maps.Keys(startErrors)) {
+		add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED, Job: name, Detail: startErrors[name]})
+	}
 	waits := a.controller.GroupWaits(ctx)
 	for _, name := range slices.Sorted(maps.Keys(waits)) {
 		add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_GROUP_WAIT, Function: name, Detail: waits[name]})
