@@ -21,9 +21,9 @@ func checkAnnotations(in *Installation, _ time.Time) Check {
 				Severity: Warning,
 				Function: warning.GetFunction(),
 				Job:      warning.GetJob(),
-				Text:     name + " has an annotation that is not applied as written.",
+				Text:     name + " has a setting that is not applied as written.",
 				Reason:   formatDetail("", warning.GetText()),
-				Remedy:   "Correct or remove the annotation. Run `slimfaas validate FILE` to check a manifest before you apply it.",
+				Remedy:   "Correct or remove the setting. Run `slimfaas validate FILE` to check a manifest before you apply it.",
 			})
 		}
 		if list.GetOmitted() > 0 {
