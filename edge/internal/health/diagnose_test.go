@@ -117,7 +117,8 @@ func TestDiagnose(t *testing.T) {
 			LoopbackOnly:        true,
 			UntrustedProxy:      "127.0.0.1",
 			UntrustedLocalProxy: "127.0.0.1",
-		}), "untrusted-local-proxy", "", "add 127.0.0.1 to EDGE_TRUSTED_PROXIES. For a function, drop X-Forwarded-For"},
+		}), "untrusted-local-proxy", "", "add 127.0.0.1 to EDGE_TRUSTED_PROXIES. Local programs then need " +
+			"SlimFaas/TcpAllowFrom: 127.0.0.1 on the TCP functions that they use. For a function, drop X-Forwarded-For"},
 		"proxy by name": {withAccess(&wire.AccessSettings{
 			HasApiKeys: true,
 			ProxyNames: []*wire.ProxyName{
