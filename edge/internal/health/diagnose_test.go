@@ -93,7 +93,7 @@ func TestDiagnose(t *testing.T) {
 				Warnings: []*wire.ConfigWarning{{Job: "j", Text: "did you mean x?"}},
 				Omitted:  2,
 			}
-		}, "ignored-annotation", "annotations", "Job j has an annotation"},
+		}, "ignored-annotation", "annotations", "Job j has a setting"},
 		"two scalers lack one permission": {func(in *Installation) {
 			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Resource: "pods", Rule: "{…}"}}
 			in.Processes = append(in.Processes, in.Processes[scalerIndex])
