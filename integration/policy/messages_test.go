@@ -25,6 +25,7 @@ var mayMatchTexts = []string{
 	"scaler/internal/triggers/query.go", "shared/printable/errorline.go", "deploy/internal/detect/...",
 	"deploy/slimfaas/podlogs.go", "scaler/internal/dockeragent/readiness/slowstart.go",
 	"scaler/internal/orchestrator/kube/errors.go", "scaler/internal/dockeragent/engine/projectdir.go",
+	"queue/internal/raftnode/hclog.go", "queue/internal/storage/disk/limitlog.go",
 }
 
 var (
