@@ -5879,8 +5879,10 @@ type DiskStatus struct {
 	UsedPercent   float64                `protobuf:"fixed64,1,opt,name=used_percent,json=usedPercent,proto3" json:"used_percent,omitempty"`
 	RejectPercent float64                `protobuf:"fixed64,2,opt,name=reject_percent,json=rejectPercent,proto3" json:"reject_percent,omitempty"` // the usage at which the node rejects async calls
 	Rejecting     bool                   `protobuf:"varint,3,opt,name=rejecting,proto3" json:"rejecting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Why the node stores no entries or, as the leader, cannot send a snapshot that a follower needs.
+	CatchUpObstacle string `protobuf:"bytes,4,opt,name=catch_up_obstacle,json=catchUpObstacle,proto3" json:"catch_up_obstacle,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DiskStatus) Reset() {
@@ -5932,6 +5934,13 @@ func (x *DiskStatus) GetRejecting() bool {
 		return x.Rejecting
 	}
 	return false
+}
+
+func (x *DiskStatus) GetCatchUpObstacle() string {
+	if x != nil {
+		return x.CatchUpObstacle
+	}
+	return ""
 }
 
 // AccessSettings holds the settings of an edge that decide what external callers may do.
@@ -12210,12 +12219,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x11CertificateStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
 	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
-	"\x11not_after_unix_ms\x18\x03 \x01(\x03R\x0enotAfterUnixMs\"t\n" +
+	"\x11not_after_unix_ms\x18\x03 \x01(\x03R\x0enotAfterUnixMs\"\xa0\x01\n" +
 	"\n" +
 	"DiskStatus\x12!\n" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
-	"\trejecting\x18\x03 \x01(\bR\trejecting\"\x8f\x03\n" +
+	"\trejecting\x18\x03 \x01(\bR\trejecting\x12*\n" +
+	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\x8f\x03\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +

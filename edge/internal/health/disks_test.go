@@ -56,3 +56,17 @@ func TestSchedulesDoNotPassWhileQueueLacksSpace(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowerThatCannotCatchUpIsReportedBelowTheLimit(t *testing.T) {
+	t.Parallel()
+	const obstacle = "the leader's snapshot does not fit"
+	in := healthyInstallation()
+	in.Processes[queueIndex].Status.Disk = &wire.DiskStatus{UsedPercent: 60, RejectPercent: 85, CatchUpObstacle: obstacle}
+	issues := checkDisks(in, time.Time{}).Issues
+	if len(issues) != 1 {
+		t.Fatalf("issues = %+v, want one", issues)
+	}
+	if got := issues[0].Reason; !strings.Contains(got, obstacle) {
+		t.Errorf("reason = %q, want it to contain %q", got, obstacle)
+	}
+}

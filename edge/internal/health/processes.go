@@ -74,6 +74,15 @@ func checkDisks(in *Installation, _ time.Time) Check {
 				"somewhat below it; its log names the directory and how much to free. "+
 				"Async calls are rejected while the leader or a majority of nodes is at its limit.", roundUsage(limit))
 		}
+		if obstacle := disk.GetCatchUpObstacle(); obstacle != "" {
+			check.Issues = append(check.Issues, Issue{
+				Kind:     DiskFull,
+				Severity: Critical,
+				Text:     fmt.Sprintf("The disk of queue node %s keeps a follower from catching up.", node.Name),
+				Reason:   formatDetail("Cause: ", obstacle),
+				Remedy:   "Give that node the space. Until then, do not stop another node, or the queue may lose its majority.",
+			})
+		}
 		margin := min(diskWarningMargin, (100-limit)*diskWarningShare)
 		if disk.GetRejecting() || disk.GetUsedPercent() > limit-margin {
 			check.Issues = append(check.Issues, issue)

@@ -1,6 +1,8 @@
 package app
 
 import (
+	"cmp"
+
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -11,9 +13,10 @@ func (a *App) processStatus() *wire.ProcessStatus {
 	status := procstatus.New(a.config.Name, a.tlsFiles, nil)
 	usage := a.node.DiskStatus()
 	status.Disk = &wire.DiskStatus{
-		UsedPercent:   usage.UsedPercent,
-		RejectPercent: usage.RejectCallsPercent,
-		Rejecting:     usage.Level >= disk.LevelRejectCalls,
+		UsedPercent:     usage.UsedPercent,
+		RejectPercent:   usage.RejectCallsPercent,
+		Rejecting:       usage.Level >= disk.LevelRejectCalls,
+		CatchUpObstacle: cmp.Or(a.node.NotStoringReason(), a.node.SnapshotObstacle()),
 	}
 	status.StateHashes = a.node.StateHashes()
 	status.OtherHistories = a.node.OtherHistories()

@@ -133,24 +133,21 @@ func (n *Node) checkRoomForOfferedSnapshot() error {
 	return nil
 }
 
-// considerSnapshot records the size of the snapshot that the leader wants to send, and returns an error if it does not
-// fit.
-func (n *Node) considerSnapshot(size int64) error {
+// considerSnapshot records the size of the snapshot that the leader wants to send, if it does not fit.
+func (n *Node) considerSnapshot(size int64) {
 	n.offeredSnapshotBytes.Store(size)
-	err := n.checkRoomForOfferedSnapshot()
-	if err != nil {
+	if err := n.checkRoomForOfferedSnapshot(); err != nil {
 		n.log.Warn("node cannot catch up", "err", err, "dir", n.config.Dir)
 	} else {
 		n.offeredSnapshotBytes.Store(0) // the free space falls as the snapshot arrives
 	}
-	return err
 }
 
 // OfferSnapshot implements transport.Gate. A node of an older release accepts every offer.
 func (g *admissionGate) OfferSnapshot(to raft.ServerID, address raft.ServerAddress, size int64) error {
 	p := g.node.peerCoordinator
 	offer := p.ownStatus()
-	offer.OfferedSnapshotBytes = size
+	offer.OfferedSnapshotBytes = min(size, stateFileBytes(g.node.config.Dir)) // the recipient keeps the holes
 	response, err := p.requestStatus(Member{Name: string(to), RaftAddress: string(address)}, offer)
 	if err != nil || response.DiskRefusal == "" {
 		return err
@@ -172,10 +169,15 @@ func (n *Node) measureDisk(dir string) (disk.Space, error) {
 	if err != nil {
 		return disk.Space{}, err
 	}
-	// Asking the store for its size would block while it replaces or remaps the file.
-	space.SnapshotBytes = disk.AllocatedBytes(filepath.Join(dir, stateDir, "state.db"))
+	space.SnapshotBytes = stateFileBytes(dir)
 	if n.store != nil { // the first check precedes opening it
 		space.SnapshotBytes += 2 * n.store.ReferencedBytes()
 	}
 	return space, nil
+}
+
+// stateFileBytes returns the disk space of the state file. Asking the store would block while it replaces or remaps the
+// file.
+func stateFileBytes(dir string) int64 {
+	return disk.AllocatedBytes(filepath.Join(dir, stateDir, "state.db"))
 }

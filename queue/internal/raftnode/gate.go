@@ -75,10 +75,6 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		if errors.Is(err, admission.ErrNoVote) {
 			return &raft.RequestPreVoteResponse{RPCHeader: g.rpcHeader()}, nil
 		}
-	case *raft.InstallSnapshotRequest:
-		if err == nil { // a leader of an older release makes no offer first
-			err = g.node.considerSnapshot(req.Size)
-		}
 	case *raft.AppendEntriesRequest:
 		if err == nil && len(req.Entries) > 0 {
 			g.node.offeredSnapshotBytes.Store(0) // this leader's log may make the snapshot unnecessary

@@ -203,7 +203,7 @@ func (p *peerCoordinator) handleStatusRequest(req *raft.RequestPreVoteRequest) *
 			p.contacts.recordContact(string(req.ID))
 		}
 		if size := peerStatus.OfferedSnapshotBytes; size > 0 {
-			_ = p.node.considerSnapshot(size) // the response carries the reason
+			p.node.considerSnapshot(size)
 			ownStatus.DiskRefusal = p.node.diskRefusal()
 		}
 		p.pollFilter.recordRequest(string(req.ID), peerStatus)

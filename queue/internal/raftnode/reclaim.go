@@ -106,7 +106,8 @@ func (n *Node) trimLog(logToPayloadRatio int64) error {
 // than it would after an ordinary compaction. It may have no room for one.
 func (n *Node) firstEntryThatMembersNeed(segments *wal.Log) uint64 {
 	_, needed := segments.Bounds()
-	tailStart := segments.FirstIndexOfTail(n.config.TrailingBytes)
+	// An ordinary compaction may be far off, so more stays while there is room.
+	tailStart := segments.FirstIndexOfTail(max(n.config.TrailingBytes, n.AvailableBytes()))
 	n.peerCoordinator.withAdmission(func(adm *admission.Node) {
 		for _, peer := range adm.Peers {
 			// The report of a member that follows the leader is a second old, so it may be further than it seems.

@@ -271,3 +271,27 @@ func TestBackupWithoutRoomNamesTheAmount(t *testing.T) {
 		checkQueued(t, c.nodes[0], 1)
 	})
 }
+
+// The follower's disk holds a backlog that has finished since, and the leader's state file is long but empty.
+func TestFollowerWithStaleBacklogCatchesUpWithEmptyQueue(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newSmallDiskCluster(t, 3, func(config *Config) { config.TrailingBytes = 1 << 20 })
+		c.acceptBacklog(1)
+		c.waitForEqualStates()
+		c.kill(2)
+		c.acceptBacklog(1 + backlogCalls)
+		c.fill(86, 0, 1)
+		if err := c.nodes[0].makeRoomForSnapshot(); err != nil {
+			t.Fatal(err)
+		}
+		c.cancelBacklog(1, nil)
+		c.cancelBacklog(1+backlogCalls, nil)
+		time.Sleep(3 * reclaimInterval)
+		c.fill(94.9, 2) // too little for the length of that file
+		follower := c.start(2)
+		c.waitForEqualStates()
+		if got := stateFileBytes(follower.config.Dir); got > 4<<20 {
+			t.Errorf("the received state takes %d bytes, want at most 4 MiB", got)
+		}
+	})
+}

@@ -119,7 +119,7 @@ type Status struct {
 	LeadsRecipient bool `json:"leads,omitempty"`
 	// IsCutOff is set if the node's own requests reach no majority of the voters, so that it cannot win an election.
 	IsCutOff bool `json:"cut_off,omitempty"`
-	// OfferedSnapshotBytes is the size of a snapshot that the requester is about to send.
+	// OfferedSnapshotBytes is the disk space of a snapshot that the requester is about to send.
 	OfferedSnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
 	// DiskRefusal says why the node stores no entries and no snapshot, if its disk is the reason.
 	DiskRefusal string `json:"disk_refusal,omitempty"`

@@ -1,6 +1,7 @@
 package statestore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -150,6 +151,7 @@ type IncomingSnapshot struct {
 	checksum       uint32
 	header         []byte
 	purpose        SnapshotPurpose
+	fileBytes      int64 // bytes of the state file received so far
 	remainingBytes int64 // bytes of the state file still expected
 	// trailer holds the bytes after the state file, which must be the sender's checksum.
 	trailer              []byte
@@ -180,7 +182,7 @@ func (i *IncomingSnapshot) Write(p []byte) (int, error) {
 		}
 	}
 	part := p[:min(int64(len(p)), i.remainingBytes)]
-	if _, err := i.file.Write(part); err != nil {
+	if err := i.writeSparse(part); err != nil {
 		return 0, fmt.Errorf("writing the received state: %w", err)
 	}
 	i.checksum = crc32.Update(i.checksum, castagnoli, part)
@@ -191,6 +193,29 @@ func (i *IncomingSnapshot) Write(p []byte) (int, error) {
 	}
 	return n, nil
 }
+
+// writeSparse appends to the file, but leaves holes for blocks of zeros, so that it takes no more space than the
+// sender's.
+func (i *IncomingSnapshot) writeSparse(p []byte) error {
+	const blockSize = 4 << 10
+	for len(p) > 0 {
+		n := min(len(p), blockSize-int(i.fileBytes%blockSize))
+		isHole := isZero(p[:n])
+		for n < len(p) && isZero(p[n:min(n+blockSize, len(p))]) == isHole {
+			n = min(n+blockSize, len(p))
+		}
+		if !isHole {
+			if _, err := i.file.WriteAt(p[:n], i.fileBytes); err != nil {
+				return err
+			}
+		}
+		i.fileBytes += int64(n)
+		p = p[n:]
+	}
+	return nil
+}
+
+func isZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
 func (i *IncomingSnapshot) parseHeader() error {
 	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderSnapshotMagics, magic) {
@@ -216,7 +241,7 @@ func (i *IncomingSnapshot) Finish(index uint64) error {
 		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrInvalidSnapshot), i.Cancel())
 	}
 	i.isFinishedOrCanceled = true
-	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
+	if err := errors.Join(i.file.Truncate(i.fileBytes), i.file.Sync(), i.file.Close()); err != nil {
 		return errors.Join(fmt.Errorf("finishing the received state: %w", err), removeIfExists(i.path()))
 	}
 	if err := i.writeIndex(index); err != nil {
