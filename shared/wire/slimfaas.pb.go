@@ -8208,11 +8208,14 @@ func (x *Replica) GetCrashCount() uint32 {
 
 // Identity lists the addresses that belong to one replica or job run alone.
 type Identity struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Addresses     []*OwnAddress          `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Pending       bool                   `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"` // it may already be using an address that the platform has not reported yet
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Addresses []*OwnAddress          `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Pending   bool                   `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"` // it may already be using an address that the platform has not reported yet
+	// pending_since_unix_ms is when it got its node, and so could begin to run. It is absolute, because an edge may
+	// receive the record late. It is 0 in namespace_pods, and from a scaler of an older release.
+	PendingSinceUnixMs int64 `protobuf:"varint,3,opt,name=pending_since_unix_ms,json=pendingSinceUnixMs,proto3" json:"pending_since_unix_ms,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Identity) Reset() {
@@ -8257,6 +8260,13 @@ func (x *Identity) GetPending() bool {
 		return x.Pending
 	}
 	return false
+}
+
+func (x *Identity) GetPendingSinceUnixMs() int64 {
+	if x != nil {
+		return x.PendingSinceUnixMs
+	}
+	return 0
 }
 
 type OwnAddress struct {
@@ -12418,10 +12428,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bidentity\x18\x1e \x01(\v2\x15.slimfaas.v1.IdentityR\bidentity\x12\x14\n" +
 	"\x05cause\x18( \x01(\tR\x05cause\x12\x1f\n" +
 	"\vcrash_count\x18) \x01(\rR\n" +
-	"crashCount\"[\n" +
+	"crashCount\"\x8e\x01\n" +
 	"\bIdentity\x125\n" +
 	"\taddresses\x18\x01 \x03(\v2\x17.slimfaas.v1.OwnAddressR\taddresses\x12\x18\n" +
-	"\apending\x18\x02 \x01(\bR\apending\"D\n" +
+	"\apending\x18\x02 \x01(\bR\apending\x121\n" +
+	"\x15pending_since_unix_ms\x18\x03 \x01(\x03R\x12pendingSinceUnixMs\"D\n" +
 	"\n" +
 	"OwnAddress\x12\x0e\n" +
 	"\x02ip\x18\x01 \x01(\tR\x02ip\x12&\n" +

@@ -100,7 +100,7 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	f := s.applyRecord(rec, spec)
 	now := time.Now()
 	s.starting.updatePods(now, rec.GetName(), runningPods(rec))
-	s.starting.update(now, rec.GetName(), awaitedReplicas(rec, spec))
+	s.starting.update(now, rec.GetName(), awaitedReplicas(now, rec, spec))
 	if f == nil {
 		return
 	}

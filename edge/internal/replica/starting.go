@@ -45,8 +45,9 @@ type startingCallers struct {
 
 type awaitedReplica struct {
 	listedAt time.Time
-	// announcedAt is when the edge first heard of it. That is before listedAt if its record first only wanted it.
-	announcedAt time.Time
+	// earliestStart is when it could begin to run, or zero if that is unknown. That is before listedAt if its record
+	// first only wanted it, or came late.
+	earliestStart time.Time
 }
 
 // unlistedKeyPrefix begins the key that stands for the replicas that a record wants, but does not list yet.
@@ -55,24 +56,37 @@ const unlistedKeyPrefix = "+"
 type unknownAddress struct{ firstSeenAt, lastSeenAt time.Time }
 
 // awaitedReplicas returns a key for each replica or run of a record that will be an internal caller once its address
-// is known.
-func awaitedReplicas(rec *wire.FunctionRecord, spec *function.Specification) (keys []string) {
+// is known, with the time at which it could begin to run.
+func awaitedReplicas(now time.Time, rec *wire.FunctionRecord, spec *function.Specification) map[string]time.Time {
 	if rec.GetDeleted() || spec == nil || spec.DefaultTrust != function.Trusted || rec.GetKind() == wire.KindWorker {
 		return nil
 	}
+	starts := map[string]time.Time{}
 	unlisted := int(rec.GetWanted())
 	for _, r := range rec.GetReplicas() {
 		if r.GetState() != wire.ReplicaState_REPLICA_STATE_GONE {
 			unlisted--
 		}
 		if awaitsAddress(rec, r) {
-			keys = append(keys, incarnationKeyOf(r))
+			starts[incarnationKeyOf(r)] = earliestStart(now, r)
 		}
 	}
 	if unlisted > 0 {
-		keys = append(keys, unlistedKeyPrefix+strconv.Itoa(unlisted))
+		starts[unlistedKeyPrefix+strconv.Itoa(unlisted)] = now
 	}
-	return keys
+	return starts
+}
+
+// earliestStart returns when a replica that awaits its address could begin to run. It is zero for the pod of an older
+// scaler, so that no publisher counts as older.
+func earliestStart(now time.Time, r *wire.Replica) time.Time {
+	if r.GetIdentity() == nil {
+		return now
+	}
+	if unixMs := r.GetIdentity().GetPendingSinceUnixMs(); unixMs != 0 {
+		return time.UnixMilli(unixMs)
+	}
+	return time.Time{}
 }
 
 func awaitsAddress(rec *wire.FunctionRecord, r *wire.Replica) bool {
@@ -86,7 +100,7 @@ func awaitsAddress(rec *wire.FunctionRecord, r *wire.Replica) bool {
 }
 
 // update sets the awaited replicas of a record, whose addresses must already be indexed, and wakes the waiters.
-func (c *startingCallers) update(now time.Time, record string, keys []string) {
+func (c *startingCallers) update(now time.Time, record string, starts map[string]time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.changed != nil {
@@ -94,21 +108,24 @@ func (c *startingCallers) update(now time.Time, record string, keys []string) {
 		c.changed = nil
 	}
 	old := c.awaited[record]
-	if len(keys) == 0 {
+	if len(starts) == 0 {
 		delete(c.awaited, record)
 		return
 	}
-	added := awaitedReplica{listedAt: now, announcedAt: now}
+	announcedAt := now
 	for key, r := range old {
 		if strings.HasPrefix(key, unlistedKeyPrefix) {
-			added.announcedAt = r.announcedAt
+			announcedAt = r.earliestStart
 		}
 	}
-	replicas := make(map[string]awaitedReplica, len(keys))
-	for _, key := range keys {
+	replicas := make(map[string]awaitedReplica, len(starts))
+	for key, start := range starts {
 		r, isOld := old[key]
 		if !isOld {
-			r = added
+			r = awaitedReplica{listedAt: now, earliestStart: announcedAt}
+			if start.Before(announcedAt) {
+				r.earliestStart = start
+			}
 			c.newestAt = now
 			if len(c.unknown) > maxUnknownAddresses/2 {
 				clear(c.unknown) // the new replica's address must find a free entry
@@ -161,12 +178,12 @@ type unknownCaller struct {
 	runningSince time.Time // zero if its age is not considered
 }
 
-// isOlderThan reports whether the caller already existed before a replica that the edge heard of at announcedAt.
-func (u unknownCaller) isOlderThan(announcedAt time.Time) bool {
+// isOlderThan reports whether the caller already existed before a replica that could run from start on.
+func (u unknownCaller) isOlderThan(start time.Time) bool {
 	if u.isLocal {
-		announcedAt = announcedAt.Add(-unannouncedStartTimeout)
+		start = start.Add(-unannouncedStartTimeout)
 	}
-	return !u.runningSince.IsZero() && u.runningSince.Before(announcedAt)
+	return !u.runningSince.IsZero() && u.runningSince.Before(start)
 }
 
 // track notes a request, and returns for how much longer its caller may turn out to be a replica. The result is not
@@ -177,7 +194,7 @@ func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Durati
 	var listedAt time.Time // of the newest replica that the caller may be
 	for _, replicas := range c.awaited {
 		for _, r := range replicas {
-			if r.listedAt.After(listedAt) && !caller.isOlderThan(r.announcedAt) {
+			if r.listedAt.After(listedAt) && !caller.isOlderThan(r.earliestStart) {
 				listedAt = r.listedAt
 			}
 		}

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"testing"
@@ -16,6 +17,7 @@ import (
 type publisherScene struct {
 	set         *replica.Set
 	connectedAt time.Time
+	scheduledAt time.Time // of the replica, which the edge may hear of later
 }
 
 func (p *publisherScene) connect() { p.connectedAt = time.Now() }
@@ -38,7 +40,18 @@ func (p *publisherScene) act(t *testing.T, step string) {
 		apply(&wire.FunctionRecord{Name: "db", AssignsPorts: true, NamespacePods: pods})
 	}
 	starting := callerRecord(wire.ReplicaState_REPLICA_STATE_PENDING)
+	pendingSince := func(at time.Time) *wire.Identity {
+		return &wire.Identity{Pending: true, PendingSinceUnixMs: at.UnixMilli()}
+	}
+	starting.Replicas[0].Identity = pendingSince(cmp.Or(p.scheduledAt, time.Now()))
 	switch step {
+	case "schedule":
+		p.scheduledAt = time.Now()
+	case "schedule, by a fast clock":
+		p.scheduledAt = time.Now().Add(time.Hour)
+	case "start, by an older scaler":
+		starting.Replicas[0].Identity.PendingSinceUnixMs = 0
+		apply(starting)
 	case "connect":
 		p.connect()
 	case "publish":
@@ -53,7 +66,7 @@ func (p *publisherScene) act(t *testing.T, step string) {
 		apply(starting)
 	case "start another":
 		starting.Wanted = 2
-		starting.Replicas = append(starting.Replicas, &wire.Replica{Name: "web-2", Identity: &wire.Identity{Pending: true}})
+		starting.Replicas = append(starting.Replicas, &wire.Replica{Name: "web-2", Identity: pendingSince(time.Now())})
 		apply(starting)
 	case "start a run":
 		starting.Name, starting.Kind = "job/report", "Job"
@@ -90,6 +103,13 @@ func TestPublisherWaitsOnlyForReplicasThatItMayBe(t *testing.T) {
 		"an address that was reassigned": {
 			[]string{"start", "wait", "connect", "publish", "start a run", "connect"}, held,
 		},
+
+		"a record that comes late":       {[]string{"schedule", "connect", "wait", "start"}, held},
+		"a run's record that comes late": {[]string{"schedule", "connect", "wait", "start a run"}, held},
+		"older than a late record's pod": {[]string{"connect", "schedule", "wait", "start"}, 0},
+		"a pod of unknown age":           {[]string{"connect", "start, by an older scaler"}, held},
+		"a pod from the future":          {[]string{"schedule, by a fast clock", "start", "connect"}, held},
+		"first listed as a mere pod":     {[]string{"schedule", "connect", "list pod", "start"}, held},
 
 		"a pod that was there before":      {[]string{"list pod", "start", "list pod", "connect"}, 0},
 		"a pod that may be the replica":    {[]string{"start", "list pod", "connect"}, held},

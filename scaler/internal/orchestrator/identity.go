@@ -7,6 +7,8 @@ type Identity struct {
 	Addresses []OwnAddress
 	// IsPending means that it may already be using an address that the orchestrator has not reported yet.
 	IsPending bool
+	// PendingSince is when it could begin to run. It is zero if that is unknown, or IsPending is false.
+	PendingSince time.Time
 }
 
 // OwnAddress is an IP address of a replica or job run that has not exited.

@@ -19,6 +19,9 @@ func BuildIdentity(identity *orchestrator.Identity) *wire.Identity {
 		return nil
 	}
 	built := &wire.Identity{Pending: identity.IsPending}
+	if !identity.PendingSince.IsZero() {
+		built.PendingSinceUnixMs = identity.PendingSince.UnixMilli()
+	}
 	for _, address := range identity.Addresses {
 		own := &wire.OwnAddress{Ip: address.IP}
 		if !address.ExpiresAt.IsZero() {

@@ -21,12 +21,15 @@ const holdTimeout = 5 * time.Second
 
 // startReplica lists a replica in another namespace than the fixture's. Without addresses, it is still starting.
 func (f *eventsFixture) startReplica(addresses ...*wire.OwnAddress) {
+	identity := &wire.Identity{Addresses: addresses}
+	if len(addresses) == 0 {
+		identity.Pending = true
+		identity.PendingSinceUnixMs = time.Now().UnixMilli() + 1 // rounded up, to follow a connection just made
+	}
 	f.AddFunction("other", function.Specification{}, &wire.FunctionRecord{
 		Namespace: "blog",
 		Wanted:    1,
-		Replicas: []*wire.Replica{
-			{Name: "other-1", Identity: &wire.Identity{Addresses: addresses, Pending: len(addresses) == 0}},
-		},
+		Replicas:  []*wire.Replica{{Name: "other-1", Identity: identity}},
 	})
 }
 

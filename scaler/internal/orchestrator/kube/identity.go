@@ -19,7 +19,12 @@ type addressClaims struct {
 	mu   sync.Mutex
 	pods map[objectName]*corev1.Pod
 	byIP map[string][]addressClaim // oldest first
+	// scheduledAt has the result of schedulingTime when each pod that awaits its address was first seen so.
+	scheduledAt map[objectName]time.Time
 }
+
+// timelyWatchDelay is the longest delay with which a watch counts as up to date.
+const timelyWatchDelay = time.Second
 
 type addressClaim struct {
 	pod        objectName
@@ -35,8 +40,14 @@ func (c *addressClaims) update(now time.Time, name objectName, pod *corev1.Pod) 
 	if c.pods == nil {
 		c.pods = map[objectName]*corev1.Pod{}
 		c.byIP = map[string][]addressClaim{}
+		c.scheduledAt = map[objectName]time.Time{}
 	}
 	old := c.pods[name]
+	if !awaitsAddress(pod) {
+		delete(c.scheduledAt, name)
+	} else if !awaitsAddress(old) || old.UID != pod.UID {
+		c.scheduledAt[name] = schedulingTime(pod, now)
+	}
 	c.pods[name] = pod
 	if pod == nil {
 		delete(c.pods, name)
@@ -94,8 +105,11 @@ func (c *addressClaims) isLost(pod *corev1.Pod, ip string) bool {
 func (c *addressClaims) identityOf(pods ...*corev1.Pod) *orchestrator.Identity {
 	identity := &orchestrator.Identity{}
 	for _, pod := range pods {
-		if pod.Status.PodIP == "" && isScheduled(pod) && !pod.Spec.HostNetwork && !hasExited(pod) {
-			identity.IsPending = true // the kubelet reports the address only after it has started a container
+		if awaitsAddress(pod) {
+			if since := c.pendingSince(pod); !identity.IsPending || since.Before(identity.PendingSince) {
+				identity.PendingSince = since
+			}
+			identity.IsPending = true
 		}
 		var expiresAt time.Time
 		if pod.DeletionTimestamp != nil {
@@ -108,6 +122,38 @@ func (c *addressClaims) identityOf(pods ...*corev1.Pod) *orchestrator.Identity {
 		}
 	}
 	return identity
+}
+
+// awaitsAddress reports whether a pod may be using an address that it does not show. The kubelet reports the address
+// only after it has started a container. pod may be nil.
+func awaitsAddress(pod *corev1.Pod) bool {
+	return pod != nil && pod.Status.PodIP == "" && isScheduled(pod) && !pod.Spec.HostNetwork && !hasExited(pod)
+}
+
+// pendingSince returns when a pod that awaits its address got its node. c may be nil.
+func (c *addressClaims) pendingSince(pod *corev1.Pod) time.Time {
+	if c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if at, ok := c.scheduledAt[objectName{pod.Namespace, pod.Name}]; ok {
+			return at
+		}
+	}
+	return schedulingTime(pod, time.Now()) // the watch of jobs has seen the pod first
+}
+
+// schedulingTime returns when a scheduled pod, which was first seen so at seenAt, got its node. Kubernetes gives only
+// the second. A timely watch tells the moment within it, and otherwise its beginning counts.
+func schedulingTime(pod *corev1.Pod, seenAt time.Time) time.Time {
+	earliest := podCondition(pod, corev1.PodScheduled).LastTransitionTime.Time
+	latest := earliest.Add(time.Second)
+	switch {
+	case seenAt.Before(latest):
+		return seenAt
+	case seenAt.Before(latest.Add(timelyWatchDelay)):
+		return latest
+	}
+	return earliest
 }
 
 // reportedIPs returns the addresses of a pod that has its own network and has not exited. pod may be nil.

@@ -58,6 +58,35 @@ func TestPodIdentity(t *testing.T) {
 	}
 }
 
+func TestPendingPodTellsWhenItGotItsNode(t *testing.T) {
+	t.Parallel()
+	second := containerStartTime.Truncate(time.Second)
+	pod := testPod(func(p *corev1.Pod) {
+		p.Status.PodIP = ""
+		podCondition(p, corev1.PodScheduled).LastTransitionTime = metav1.NewTime(second)
+	})
+	if _, err := trimPod(pod); err != nil {
+		t.Fatal(err)
+	}
+	name := objectName{pod.Namespace, pod.Name}
+	for seenAfter, want := range map[time.Duration]time.Duration{
+		300 * time.Millisecond:  300 * time.Millisecond,
+		1200 * time.Millisecond: time.Second,
+		15 * time.Second:        0,
+	} {
+		claims := &addressClaims{}
+		claims.update(second.Add(seenAfter), name, pod)
+		claims.update(second.Add(time.Minute), name, pod)
+		if got := claims.identityOf(pod).PendingSince.Sub(second); got != want {
+			t.Errorf("a pod that is seen %v into its second is pending since %v into it, want %v", seenAfter, got, want)
+		}
+		claims.update(second.Add(time.Minute), name, nil)
+		if len(claims.scheduledAt) > 0 {
+			t.Errorf("scheduledAt after the deletion = %v, want it empty", claims.scheduledAt)
+		}
+	}
+}
+
 func TestAnyPodCanTakeAnAddress(t *testing.T) {
 	t.Parallel()
 	for _, pod := range []*corev1.Pod{testPod(), testPod(deletedAt(time.Now()))} {
