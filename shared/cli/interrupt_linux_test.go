@@ -61,6 +61,8 @@ func TestCtrlCEndsTheScriptThatCalledLock(t *testing.T) {
 		"no Ctrl-C, own SIGINT":  {locked: "kill -INT $$", wantStatus: "130"},
 		"no Ctrl-C, but timeout": {locked: "exec timeout -s INT 1 sleep 600", wantStatus: "124"},
 		"SIGTERM":                {locked: "kill -TERM $PPID; exec sleep 600", wantStatus: "143"},
+		// `timeout -s INT -k` does this, but only if its command has had the time to ignore the signal.
+		"no Ctrl-C, but killed": {locked: "trap '' INT; sleep 1; kill -INT 0; kill -KILL 0", wantStatus: "137"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

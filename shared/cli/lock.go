@@ -136,9 +136,9 @@ func runHoldingLock(
 	}
 	stopRenewing()
 	<-renewalEnded
-	// timeout(1) sends its signal to its whole group, and then exits with this status.
-	const exitTimedOut = 124
-	interrupt.reachedOnlyCommand = group.finishInterruptWatch() && status != exitTimedOut
+	// timeout(1) sends its signal to its whole group, and then exits with 124, or after --kill-after dies of SIGKILL.
+	const exitTimedOut, exitKilled = 124, 137
+	interrupt.reachedOnlyCommand = group.finishInterruptWatch() && status != exitTimedOut && status != exitKilled
 
 	switch {
 	case renewalErr != nil && (mustStopCommand || errors.Is(renewalErr, errLockLost)):
