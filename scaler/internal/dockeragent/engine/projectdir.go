@@ -65,5 +65,6 @@ func isDockerEngine(c system.ComponentVersion) bool { return c.Name == "Engine" 
 // MissingDirProblem says why the named container is not started, and what to do.
 func MissingDirProblem(dir, containerName string) string {
 	return "its project directory " + dir + " no longer exists, so it would start without its files; " +
-		"move the directory back, or if the project has moved or is deleted, run: docker rm " + containerName
+		"move or mount the directory back; if Compose ran in a container or on another machine, create it on this host; " +
+		"if the project has moved or is deleted, run: docker rm " + containerName
 }

@@ -77,3 +77,14 @@ func TestOnlyNativeDockerCallsADirectoryMissing(t *testing.T) {
 		}
 	}
 }
+
+// Removing the container does not help if the directory has never been on the host: the next one is refused too.
+func TestMissingDirProblemHasARemedyForEachCause(t *testing.T) {
+	t.Parallel()
+	got := MissingDirProblem("/data/compose/1", "notes-backup-1")
+	for _, want := range []string{"mount the directory back", "create it on this host", "docker rm notes-backup-1"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("problem = %q, want it to contain %q", got, want)
+		}
+	}
+}
