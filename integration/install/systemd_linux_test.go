@@ -135,10 +135,20 @@ func olderPackage(t *testing.T, current string) string {
 func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 	current := releaseFile(t, "slimfaas_linux_"+runtime.GOARCH+".deb")
 	older := olderPackage(t, current)
-	for name, c := range map[string]struct{ dropIn, user, wantPrivileges string }{
-		"default": {"ReadWritePaths=/srv/granted", "slimfaas", "NoNewPrivs: 1 runs:yes writes: granted slimfaas."},
+	for name, c := range map[string]struct{ dropIn, user, group, wantPrivileges, wantMode string }{
+		"default": {
+			dropIn:         "ReadWritePaths=/srv/granted\nEnvironment=USER=admin PATH=/srv/granted:/usr/bin:/bin",
+			user:           "slimfaas",
+			group:          "slimfaas",
+			wantPrivileges: "NoNewPrivs: 1 runs:yes writes: granted slimfaas.",
+			wantMode:       "700",
+		},
 		"own user": {
-			"DynamicUser=no\nUser=alice", "alice", "NoNewPrivs: 0 runs:yes writes: granted other open slimfaas.",
+			dropIn:         "DynamicUser=no\nUser=alice\nGroup=users\nStateDirectoryMode=0750",
+			user:           "alice",
+			group:          "users",
+			wantPrivileges: "NoNewPrivs: 0 runs:yes writes: granted other open slimfaas.",
+			wantMode:       "750",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -146,7 +156,7 @@ func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 			documented := func(page, heading string, index int) string {
 				script := docpage.Blocks(t, "../../"+page, heading, "sh")[index]
 				return strings.NewReplacer("-u slimfaas slimfaas", "-u "+c.user+" slimfaas", "-o slimfaas", "-o "+c.user,
-					"-u slimfaas QUEUE", "-u "+c.user+" QUEUE", "root:slimfaas", "root:"+c.user).Replace(script)
+					"-u slimfaas QUEUE", "-u "+c.user+" QUEUE", "root:slimfaas", "root:"+c.group).Replace(script)
 			}
 			installStep := func(index int) string {
 				return documented("docs/getting-started/install.md", "## Run SlimFaas as a systemd service", index)
@@ -169,6 +179,7 @@ func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 			m.run(`chmod 644 /etc/slimfaas/slimfaas.local.yaml; (umask 077; echo A=1 >/etc/slimfaas/shop.env)
 				useradd alice; mkdir -p -m 777 /srv/granted /srv/other /home/open /etc/systemd/system/slimfaas.service.d
 				printf '[Service]\n%s\n' '` + c.dropIn + `' >/etc/systemd/system/slimfaas.service.d/override.conf
+				ln -s /bin/false /srv/granted/chmod # root must not run what the functions can put in their PATH
 				systemctl daemon-reload; systemctl enable --now slimfaas`)
 			m.await(curl+"/function/shop/note", "kept")
 			callID = m.run(curl + `/async-function/shop/note -o /dev/null -H 'SlimFaas-Delay: 1h' -X POST \
@@ -181,6 +192,9 @@ func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 			expectEverything()
 			m.await(curl+"/function/shop/user", c.user)
 			m.run("test ! -L /var/lib/slimfaas; grep ^slimfaas: /etc/passwd")
+			const showState = "stat -c '%U:%G %a' /var/lib/slimfaas"
+			wantState := c.user + ":" + c.group + " " + c.wantMode
+			m.await(showState, wantState)
 			for _, command := range []string{"queue backup file", "logs edge", "logs probe", "restart probe"} {
 				m.await("slimfaas "+command, "`sudo -u "+c.user+"`")
 			}
@@ -202,6 +216,9 @@ func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 			m.run(destroy + backupStep(1))
 			expectQueue()
 			m.run(destroy + backupStep(3))
+			expectEverything()
+			m.run("systemctl stop slimfaas; systemctl reset-failed; chown -R 0:0 /var/lib/slimfaas; systemctl start slimfaas")
+			m.await(showState, wantState)
 			expectEverything()
 
 			for _, deb := range []string{older, current} {
