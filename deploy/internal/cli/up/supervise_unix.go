@@ -15,6 +15,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/projects"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -69,12 +71,12 @@ func withAbsoluteFileVars(environ []string) []string {
 }
 
 // awaitFreePort is a variable because package supervisor does not compile on other systems.
-var awaitFreePort = supervisor.AwaitFreePort
+var awaitFreePort = projects.AwaitFreePort
 
 // olderStackWarnings returns the warnings that a supervisor of an earlier release does not send.
 func olderStackWarnings(joined wire.LocalJoined, environ []string) []string {
 	if joined.Version != "" {
 		return nil
 	}
-	return supervisor.DescribeOlderStack(joined.URL, environ)
+	return components.DescribeOlderStack(joined.URL, environ)
 }

@@ -58,10 +58,17 @@ func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	}
 }
 
-// Stop shuts down every replica and waits until all are gone. Nothing starts afterwards.
-func (f *Fleet) Stop() {
+// BeginStop says that the edges have stopped. Nothing starts afterwards, and no stop waits for connections to close.
+func (f *Fleet) BeginStop() {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.stopping = true
+}
+
+// Stop is like BeginStop, and also shuts down every replica and waits until all are gone.
+func (f *Fleet) Stop() {
+	f.BeginStop()
+	f.mu.Lock()
 	all := slices.Collect(maps.Values(f.workloads))
 	f.mu.Unlock()
 	f.stopInOrder(all)

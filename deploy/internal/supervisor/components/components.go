@@ -1,0 +1,181 @@
+// Package components runs SlimFaas' own three programs for a local stack: the edge (the proxy), the queue (which stores
+// async calls) and the scaler (which decides on replica counts). It assigns their ports, builds their environments,
+// waits until they are ready, and stops them.
+package components
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
+)
+
+// tlsEnvVar, true or false, overrides the manifest's cluster.tls.
+const tlsEnvVar = "SLIMFAAS_LOCAL_TLS"
+
+// Options configure a Set.
+type Options struct {
+	Manifest *manifest.Manifest
+	StateDir stackdir.Dir
+	Programs map[string]string // the result of FindPrograms
+	Environ  []string          // NAME=value lines
+	// AcceptClients and DockerDriverDir are those of supervisor.Options.
+	AcceptClients   bool
+	DockerDriverDir string
+	Log             *slog.Logger
+}
+
+// Set is the components of one stack.
+type Set struct {
+	opts  Options
+	plan  launchPlan // builds the process spec of each component
+	edges *Edges
+
+	// Start sets these.
+	starter                                           restarter.Starter
+	startupMonitor                                    *startupMonitor
+	queueRestarters, edgeRestarters, scalerRestarters []*restarter.Restarter
+
+	settingNamesMu sync.Mutex
+	settingNames   map[string][]string // by program
+}
+
+// New prepares the components for the ports from AssignPorts. lifetimeCtx must be done when the stack begins to stop.
+func New(lifetimeCtx context.Context, o Options, assignedPorts ports.Assignments) (*Set, error) {
+	environ := map[string]string{}
+	for _, line := range o.Environ {
+		if name, value, ok := strings.Cut(line, "="); ok {
+			environ[name] = value
+		}
+	}
+	cluster := o.Manifest.Cluster
+	if useTLS, err := strconv.ParseBool(environ[tlsEnvVar]); err == nil {
+		cluster.TLS = useTLS
+	}
+	plan := launchPlan{
+		cluster:         cluster,
+		ports:           assignedPorts,
+		stateDir:        o.StateDir,
+		programs:        o.Programs,
+		environ:         environ,
+		dockerDriverDir: o.DockerDriverDir,
+		acceptsClients:  o.AcceptClients,
+	}
+	if cluster.TLS {
+		if err := plan.issueCertificates(); err != nil {
+			return nil, err
+		}
+	}
+	edges := &Edges{plan: plan, lifetimeCtx: lifetimeCtx, ready: make(chan struct{}), log: o.Log}
+	return &Set{opts: o, plan: plan, edges: edges, settingNames: map[string][]string{}}, nil
+}
+
+// Edges returns the client of the stack's edges.
+func (s *Set) Edges() *Edges { return s.edges }
+
+// ReportAddresses returns the notes about the components' addresses that each `slimfaas up` prints.
+func (s *Set) ReportAddresses() []string {
+	notes := s.plan.describeNetworkAccess()
+	if s.opts.DockerDriverDir == "" {
+		notes = append(notes, s.reportDashboardPortFallback()...)
+	}
+	return notes
+}
+
+// ForwardPorts opens the further addresses of the edges, and serves them in goroutines of wg until ctx is done.
+func (s *Set) ForwardPorts(ctx context.Context, wg *sync.WaitGroup) {
+	if s.opts.DockerDriverDir != "" {
+		return
+	}
+	if forwarder, err := listenIPv6Loopback(s.plan.publicAddress(0)); err != nil {
+		s.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
+	} else if forwarder != nil {
+		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
+	}
+	// Users still have the internal ports of an earlier release in bookmarks and scripts.
+	s.forwardLegacyPorts(ctx, wg)
+}
+
+// Start starts all components and keeps them running. It calls abortStart if one keeps failing before the stack is
+// ready.
+func (s *Set) Start(starter restarter.Starter, abortStart func(error)) {
+	c := s.plan.cluster
+	s.starter = starter
+	s.startupMonitor = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
+		s.plan.stateDir.Path("logs"), abortStart)
+	for i := range c.Nodes {
+		s.queueRestarters = append(s.queueRestarters, s.startComponent(s.plan.queueSpec(i), queueGracePeriod))
+	}
+	for i := range c.Scalers {
+		s.scalerRestarters = append(s.scalerRestarters, s.startComponent(s.plan.scalerSpec(i), scalerGracePeriod))
+	}
+	for i := range c.Edges {
+		s.edgeRestarters = append(s.edgeRestarters, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGracePeriod()))
+	}
+}
+
+// startComponent starts a component and keeps it running.
+func (s *Set) startComponent(spec process.Spec, gracePeriod time.Duration) *restarter.Restarter {
+	spec.GracePeriod = gracePeriod
+	config := restarter.Config{
+		Name:      spec.Name,
+		BuildSpec: func() process.Spec { return spec },
+		Policy:    manifest.RestartAlways,
+	}
+	if s.opts.DockerDriverDir == "" {
+		config.OnFailure = s.startupMonitor.recordFailure
+	}
+	return s.starter.Start(config)
+}
+
+// StopEdgesAndScalers stops the edges first, so that no new call arrives and the running ones finish.
+func (s *Set) StopEdgesAndScalers() {
+	restarter.ShutdownAll(s.edgeRestarters)
+	restarter.ShutdownAll(s.scalerRestarters)
+}
+
+// StopQueues stops the queue. It goes last, because edges and scalers close their sessions with it.
+func (s *Set) StopQueues() { restarter.ShutdownAll(s.queueRestarters) }
+
+// DrainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.
+// An edge closes its admin listener last. The wait also ends after the edges' grace period, or at a forced stop.
+func (s *Set) DrainEdges() {
+	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
+	for {
+		draining := slices.DeleteFunc(slices.Clone(s.edgeRestarters), func(edge *restarter.Restarter) bool {
+			return !isListening(s.plan.address(edge.Name(), "admin"))
+		})
+		if len(draining) == 0 {
+			return
+		}
+		for _, edge := range draining {
+			edge.RequestDrain() // each time, because the edge may have been restarted
+		}
+		select {
+		case <-gracePeriodEnded:
+			return
+		case <-s.starter.ForceStopCh:
+			return
+		case <-time.After(readyPollInterval):
+		}
+	}
+}
+
+func isListening(address string) bool {
+	dialer := net.Dialer{Timeout: readyRequestTimeout}
+	conn, err := dialer.DialContext(context.Background(), "tcp", address) // the stack's context is already done
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
+}

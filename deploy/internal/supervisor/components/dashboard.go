@@ -1,0 +1,69 @@
+package components
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+)
+
+// dashboardPortOffset is the distance of the preferred dashboard port from the public port
+// (Cluster.EntrypointPort), on which an edge (a SlimFaas proxy process) accepts calls to functions.
+const dashboardPortOffset = 10
+
+// dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
+func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
+	request := ports.Request{
+		Process:       edgeName(edgeIndex),
+		Purpose:       "internal",
+		PreferredPort: c.EntrypointPort + dashboardPortOffset + edgeIndex,
+	}
+	if c.PagePort > 0 { // PagePort is the dashboard port that the manifest sets, if any
+		request.FixedPort = c.PagePort + edgeIndex
+		request.PreferredPort = c.PagePort + edgeIndex
+	}
+	return request
+}
+
+// publishedPorts returns the value of EDGE_PUBLISHED_PORTS for the named edge process. That setting maps the
+// ports that users connect to onto those that the edge listens on. They can differ for a container, but are
+// the same here.
+func (p launchPlan) publishedPorts(edge string) string {
+	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.ports[edge]["public"], p.ports[edge]["internal"])
+}
+
+// reportDashboardPortFallback tells the user, in the log and in the returned note for `slimfaas up`, if the dashboard
+// did not get its preferred port.
+func (s *Set) reportDashboardPortFallback() []string {
+	preferred, actual := dashboardPortRequest(s.plan.cluster, 0).PreferredPort, s.plan.ports[edgeName(0)]["internal"]
+	if preferred == actual {
+		return nil
+	}
+	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
+	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
+	return []string{fmt.Sprintf("the dashboard is on port %d, because %s is using port %d", actual, holder, preferred)}
+}
+
+// forwardLegacyPorts forwards each edge's legacy dashboard port to its current one, until ctx is done. A
+// legacy port is the arbitrary port that an earlier release, which had no preferred ports, chose. Users have
+// it in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same callers can reach
+// them.
+func (s *Set) forwardLegacyPorts(ctx context.Context, wg *sync.WaitGroup) {
+	for i := range s.plan.cluster.Edges {
+		port := s.plan.ports[edgeName(i)][ports.LegacyPurpose("internal")]
+		if port == 0 {
+			continue
+		}
+		listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
+		if err != nil {
+			s.opts.Log.Warn("cannot forward the dashboard's legacy port", "err", err)
+			continue
+		}
+		forwarder := &portForwarder{listener: listener, target: s.plan.address(edgeName(i), "internal")}
+		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
+	}
+}

@@ -1,0 +1,93 @@
+package components
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+)
+
+func planWith(environ string) launchPlan {
+	return launchPlan{
+		cluster:        manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1},
+		environ:        manifest.NewVariables(strings.Fields(environ)),
+		acceptsClients: true,
+	}
+}
+
+func TestDescribeNetworkAccess(t *testing.T) {
+	t.Parallel()
+	for address, wantWarning := range map[string]bool{
+		"": false, "127.0.0.2:0": false, "[::1]:0": false, "localhost:0": false,
+		":0": true, "0.0.0.0:0": true, "[::]:0": true, "192.0.2.1:0": true, "laptop.example:0": true,
+	} {
+		if got := planWith("EDGE_PUBLIC_ADDRESS=" + address).describeNetworkAccess(); (len(got) > 0) != wantWarning {
+			t.Errorf("describeNetworkAccess() with %q = %q, want a warning: %v", address, got, wantWarning)
+		}
+	}
+}
+
+func TestDescribeIgnoredSettings(t *testing.T) {
+	t.Parallel()
+	isSetting := func(_, name string) bool { return name != "QUEUE_URL" }
+	namesPattern := regexp.MustCompile(`shell's (.+), because (it was|.slimfaas up.)`)
+	for _, c := range []struct{ stack, client, want string }{
+		{"EDGE_DRAIN=1s", "EDGE_DRAIN=1s", ""},
+		{"EDGE_DRAIN=1s", "", ""},
+		{"EDGE_DRAIN=1s", "EDGE_DRAIN=2s SCALER_X=1 LOG_LEVEL=debug", "EDGE_DRAIN, SCALER_X: it was"},
+		{"", "LOG_LEVEL=verbose LOG_FORMAT=json", ""},
+		{"", "EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS: it was"},
+		{"EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_PUBLIC_ADDRESS: it was"},
+		{"EDGE_PUBLIC_ADDRESS=:0", "EDGE_PUBLIC_ADDRESS=:0", ""},
+		{"", "EDGE_API_KEYS_FILE=/keys", "EDGE_API_KEYS_FILE: it was"},
+		{"EDGE_API_KEYS_FILE=/shop/keys", "EDGE_API_KEYS_FILE=keys PWD=/shop", ""},
+		{"EDGE_API_KEYS_FILE=/shop/keys", "EDGE_API_KEYS_FILE=keys PWD=/blog", "EDGE_API_KEYS_FILE: it was"},
+		{"", "SLIMFAAS_LOCAL_TLS=true", "SLIMFAAS_LOCAL_TLS: it was"},
+		{"", "EDGE_SHOW_OUTPUT=true EDGE_OWN_HOSTS=a EDGE_CORS_ALLOW_ORIGIN=b QUEUE_URL=c HOME=/d", ""},
+		{"QUEUE_DATA_DIR=/data", "QUEUE_DATA_DIR=/data", "QUEUE_DATA_DIR: `slimfaas up`"},
+	} {
+		var got string
+		for _, warning := range planWith(c.stack).describeIgnoredSettings(strings.Fields(c.client), isSetting) {
+			got += strings.Join(namesPattern.FindStringSubmatch(warning)[1:], ": ")
+		}
+		if got != c.want {
+			t.Errorf("a stack with %q tells a client with %q that it ignores %q, want %q", c.stack, c.client, got, c.want)
+		}
+	}
+}
+
+func TestDescribeOlderStack(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ address, environ, want string }{
+		{"127.0.0.1:0", "EDGE_OWN_HOSTS=x;EDGE_DRAIN=;HOME=/", `^$`},
+		{":0", "", `^warning: anyone on the network [^\n]*$`},
+		{"127.0.0.1:0", "LOG_LEVEL=x;EDGE_PUBLIC_ADDRESS=:0", `ignores this shell's EDGE_PUBLIC_ADDRESS, because`},
+	} {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", c.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		entryURL := fmt.Sprint("http://127.0.0.1:", listener.Addr().(*net.TCPAddr).Port)
+		got := strings.Join(DescribeOlderStack(entryURL, strings.Split(c.environ, ";")), "\n")
+		listener.Close()
+		if !regexp.MustCompile(c.want).MatchString(got) {
+			t.Errorf("DescribeOlderStack() on %s with %q = %q, want %q", c.address, c.environ, got, c.want)
+		}
+	}
+}
+
+func TestComponentsGetOnlyValidLogSettings(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{
+		"LOG_LEVEL=debug": "debug", "LOG_LEVEL=WARNING": "WARNING", "LOG_LEVEL=verbose": "", "LOG_LEVEL=3": "",
+		"LOG_FORMAT=json": "json", "LOG_FORMAT=JSON": "text", "LOG_FORMAT=pretty": "text",
+	} {
+		name, _, _ := strings.Cut(variable, "=")
+		if got := planWith(variable).settingOf("queue", name); got != want {
+			t.Errorf("with %s, the queue gets %q, want %q", variable, got, want)
+		}
+	}
+}

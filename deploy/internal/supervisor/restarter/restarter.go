@@ -1,0 +1,245 @@
+// Package restarter keeps a process running: one of SlimFaas' own programs, or one of the user's helper processes.
+package restarter
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A process that exits is restarted after a delay that doubles from minRestartDelay to maxRestartDelay. The
+// delay is reset if the process ran for backoffResetUptime.
+const (
+	minRestartDelay    = 50 * time.Millisecond
+	maxRestartDelay    = 800 * time.Millisecond
+	backoffResetUptime = 10 * time.Second
+	// MaxErrorLineBytes limits the last line of output that is quoted when a process fails.
+	MaxErrorLineBytes = 2_000
+	// maxRecoveryUptime is the longest that a helper process must run until its last crash is no longer reported.
+	maxRecoveryUptime = 5 * time.Minute
+)
+
+// MaxReportedExits is the number of exits in quick succession after which further ones are no longer reported.
+const MaxReportedExits = 3
+
+// Starter holds what all processes of a stack share.
+type Starter struct {
+	ProcessManager *process.Manager
+	// PublishStatus is called after each start and each exit, to report whether the process is alive.
+	PublishStatus func(wire.LocalComponent)
+	ForceStopCh   <-chan struct{} // closed to kill a stopping process without waiting for its grace period
+	NoRestart     bool            // overrides Config.Policy
+	Log           *slog.Logger
+}
+
+// Config describes one process: one of SlimFaas' own programs (edge, queue or scaler), or an entry under "processes"
+// in the user's manifest.
+type Config struct {
+	Name      string
+	BuildSpec func() process.Spec // called for each start
+	Policy    manifest.RestartPolicy
+
+	// OnFailure is called when the process exits by itself with an error status, with its last line of
+	// output. It may be nil.
+	OnFailure func(process, exitDescription, lastLine string)
+
+	// OnExit is called when the process has exited by itself, with the number of exits in quick succession and
+	// whether it will be started again. It may be nil.
+	OnExit func(reason string, exitCount int, willRestart bool)
+
+	IsHelper bool   // it is one of the user's processes
+	EnvFile  string // of a helper; empty if it has none
+}
+
+// Restarter keeps one process running.
+type Restarter struct {
+	starter          Starter
+	config           Config
+	restartRequested notify.Signal
+	startRequested   notify.Signal
+	drainRequested   notify.Signal
+
+	// A helper's failure, the reason for its last crash, is published until it has run for recoveryUptime. Only run
+	// uses these three.
+	failure        string
+	recoveryUptime time.Duration
+	warning        string // why Config.EnvFile could not be read at the last start
+
+	running atomic.Pointer[process.Process] // nil between two runs
+
+	stopCh chan struct{}  // closed by Shutdown
+	runWG  sync.WaitGroup // waits for run
+}
+
+// Start starts a process, and keeps it running until Shutdown.
+func (s Starter) Start(config Config) *Restarter {
+	if s.NoRestart {
+		config.Policy = manifest.RestartNever
+	}
+	r := &Restarter{
+		starter:          s,
+		config:           config,
+		restartRequested: notify.NewSignal(),
+		startRequested:   notify.NewSignal(),
+		drainRequested:   notify.NewSignal(),
+		stopCh:           make(chan struct{}),
+	}
+	r.runWG.Go(r.run)
+	return r
+}
+
+// Name returns Config.Name.
+func (r *Restarter) Name() string { return r.config.Name }
+
+// Running returns the current process, or nil between two runs.
+func (r *Restarter) Running() *process.Process { return r.running.Load() }
+
+// RequestRestart restarts the process now, unless it has exited and the policy forbids a restart.
+func (r *Restarter) RequestRestart() { r.restartRequested.Send() }
+
+// RequestStart is like RequestRestart, whatever the policy.
+func (r *Restarter) RequestStart() { r.startRequested.Send() }
+
+// RequestDrain sends SIGUSR1 to the process, which must be an edge.
+func (r *Restarter) RequestDrain() { r.drainRequested.Send() }
+
+// Shutdown stops the process permanently and waits for it.
+func (r *Restarter) Shutdown() {
+	close(r.stopCh)
+	r.runWG.Wait()
+}
+
+func (r *Restarter) run() {
+	defer r.publish(wire.LocalComponent{Removed: r.config.IsHelper})
+	delay, exitCount := minRestartDelay, 0
+	for {
+		startedAt := time.Now()
+		reason, failed, stopped := r.runOnce(exitCount)
+		if stopped || time.Since(startedAt) > backoffResetUptime {
+			delay = minRestartDelay
+			exitCount = 0
+		}
+		if !stopped {
+			exitCount++
+			willRestart := r.config.Policy == manifest.RestartAlways || (r.config.Policy == manifest.RestartOnFailure && failed)
+			r.starter.Log.Warn("process exited", "process", r.config.Name, "reason", reason, "again", willRestart)
+			r.failure = ""
+			if r.config.IsHelper && (failed || exitCount >= MaxReportedExits) {
+				r.failure = reason
+				r.recoveryUptime = min(max(2*time.Since(startedAt), backoffResetUptime), maxRecoveryUptime)
+			}
+			r.publish(wire.LocalComponent{Failure: r.failure, Warning: r.warning})
+			if r.config.OnExit != nil {
+				r.config.OnExit(reason, exitCount, willRestart)
+			}
+			if r.awaitNextStart(willRestart, delay) {
+				exitCount = 0
+			}
+			delay = min(2*delay, maxRestartDelay)
+		}
+		select {
+		case <-r.stopCh:
+			return
+		default:
+		}
+	}
+}
+
+func (r *Restarter) publish(status wire.LocalComponent) {
+	status.Name = r.config.Name
+	r.starter.PublishStatus(status)
+}
+
+// awaitNextStart waits after an exit until the process is to start again, or until Shutdown. It reports whether the
+// start was requested.
+func (r *Restarter) awaitNextStart(willRestart bool, delay time.Duration) bool {
+	var restartRequested notify.Signal
+	var delayEnded <-chan time.Time
+	if willRestart {
+		restartRequested = r.restartRequested
+		delayEnded = time.After(delay)
+	}
+	select {
+	case <-r.stopCh:
+		return false
+	case <-delayEnded:
+		return false
+	case <-restartRequested:
+	case <-r.startRequested:
+	}
+	return true
+}
+
+// runOnce runs the process until it exits, or until it is stopped by Shutdown or for a restart, which sets
+// stopped. Otherwise reason describes the exit, and failed is set if the process could not start or did not
+// exit with status 0. exitCount is the number of exits in quick succession so far.
+func (r *Restarter) runOnce(exitCount int) (reason string, failed, stopped bool) {
+	select {
+	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
+	default:
+	}
+	r.warning = manifest.UnreadableEnvFileWarning(r.config.EnvFile)
+	p, err := r.starter.ProcessManager.Start(r.config.BuildSpec())
+	if err != nil {
+		return err.Error(), true, false
+	}
+	r.running.Store(p)
+	defer r.running.Store(nil)
+	if !r.awaitExit(p) {
+		p.Stop(r.starter.ForceStopCh)
+		r.failure = ""
+		r.publish(wire.LocalComponent{})
+		return "", false, true
+	}
+	// An exit code of 128 or more means that a signal killed the process.
+	if r.config.OnFailure != nil && p.Failed() && p.ExitCode() < 128 {
+		r.config.OnFailure(r.config.Name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), MaxErrorLineBytes))
+	}
+	keepsExiting := r.config.Policy == manifest.RestartAlways && exitCount+1 >= MaxReportedExits
+	if r.config.IsHelper && (p.Failed() || p.LeftDescendants() || keepsExiting) {
+		return p.ExplainExit(keepsExiting), p.Failed(), false
+	}
+	return p.ExitDescription(), p.Failed(), false
+}
+
+// awaitExit publishes that p is alive, and waits until it exits. It returns false if p is to be stopped.
+func (r *Restarter) awaitExit(p *process.Process) bool {
+	var recovered <-chan time.Time
+	if r.failure != "" {
+		recovered = time.After(r.recoveryUptime)
+	}
+	for {
+		r.publish(wire.LocalComponent{PID: p.PID, Alive: true, Failure: r.failure, Warning: r.warning})
+		select {
+		case <-recovered:
+			r.failure = ""
+		case <-r.drainRequested:
+			p.Signal(syscall.SIGUSR1)
+		case <-p.Done():
+			return true
+		case <-r.stopCh:
+			return false
+		case <-r.restartRequested:
+			return false
+		case <-r.startRequested:
+			return false
+		}
+	}
+}
+
+// ShutdownAll shuts down the restarters concurrently.
+func ShutdownAll(restarters []*Restarter) {
+	var wg sync.WaitGroup
+	for _, r := range restarters {
+		wg.Go(r.Shutdown)
+	}
+	wg.Wait()
+}

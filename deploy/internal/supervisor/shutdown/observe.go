@@ -1,0 +1,117 @@
+package shutdown
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+)
+
+// observe describes the functions and processes of a stop. Reading sockets can be slow, so it does that only if the
+// order depends on them.
+func (s *Stopper) observe(functions []manifest.Function, processes []*helpers.Helper) (p programs) {
+	for _, f := range functions {
+		p.functions = append(p.functions, function{name: f.Name, dependsOn: f.Spec.DependsOn, tcpPorts: tcpPorts(f)})
+	}
+	for _, h := range processes {
+		p.processes = append(p.processes, helper{name: h.Name()})
+	}
+	if _, servers := splitByTCP(p.functions); len(servers) == 0 || len(processes) == 0 {
+		return p
+	}
+	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
+	ownPIDs := slices.Concat(s.Fleet.PIDs(manifest.FunctionNames(functions)), s.Fleet.ComponentPIDs())
+	ownListeners := ports.SocketsHeldBy(ownPIDs, listeners)
+	for i, f := range functions {
+		pids := s.Fleet.PIDs([]string{f.Name})
+		accepted, opened := ports.UnixConnections(pids)
+		observed := &p.functions[i]
+		observed.isRunning = len(pids) > 0
+		observed.served = toEndpoints(serverPorts(f), accepted)
+		observed.used = toEndpoints(ports.PeerPorts(pids), opened)
+		observed.direct = toEndpoints(heldPorts(pids, listeners), accepted)
+		observed.backends = toEndpoints(backendPorts(pids, listeners, ownListeners), opened)
+	}
+	for i, h := range processes {
+		p.processes[i].programSockets = readSockets(h, listeners)
+	}
+	return p
+}
+
+func heldPorts(pids []int, listeners []ports.Socket) (held []int) {
+	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
+		held = append(held, listener.Port)
+	}
+	return held
+}
+
+// tcpPorts returns the ports on which the edges accept a function's TCP clients.
+func tcpPorts(f manifest.Function) (edgePorts []int) {
+	for _, listen := range f.Spec.Listen {
+		if listen.TCP {
+			edgePorts = append(edgePorts, listen.Port)
+		}
+	}
+	return edgePorts
+}
+
+// serverPorts returns the ports on which clients reach a function's TCP server, through an edge or directly.
+func serverPorts(f manifest.Function) (all []int) {
+	for _, listen := range f.Spec.Listen {
+		if listen.TCP {
+			all = append(all, listen.Port, cmp.Or(listen.ReplicaPort, f.Spec.Port))
+		}
+	}
+	return all
+}
+
+// backendPorts returns the ports of the listeners to which a function is connected, except ownListeners.
+// It follows the connections of those listeners too, because findBackends sees no pooler outside the stack.
+func backendPorts(serverPIDs []int, listeners, ownListeners []ports.Socket) (backendPorts []int) {
+	for pids := serverPIDs; len(pids) > 0; {
+		peerPorts := slices.DeleteFunc(ports.PeerPorts(pids), func(port int) bool {
+			return slices.Contains(backendPorts, port)
+		})
+		pids = nil
+		for _, listener := range listeners {
+			if !slices.Contains(peerPorts, listener.Port) || slices.Contains(ownListeners, listener) {
+				continue
+			}
+			backendPorts = append(backendPorts, listener.Port)
+			if pid, _ := ports.FindOwner(listener); pid != 0 {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return backendPorts
+}
+
+func readSockets(h *helpers.Helper, listeners []ports.Socket) programSockets {
+	p := h.Running()
+	if p == nil {
+		return programSockets{}
+	}
+	pids := p.TreePIDs(false)
+	listenPorts := heldPorts(pids, listeners)
+	if h.Port != 0 { // another program may listen on it for the process
+		listenPorts = append(listenPorts, h.Port)
+	}
+	accepted, opened := ports.UnixConnections(pids)
+	return programSockets{
+		served:             toEndpoints(listenPorts, accepted),
+		used:               toEndpoints(ports.PeerPorts(pids), opened),
+		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
+	}
+}
+
+func toEndpoints(tcpPorts []int, unixSocketIDs []uint64) (endpoints []endpoint) {
+	for _, port := range tcpPorts {
+		endpoints = append(endpoints, endpoint{port: port})
+	}
+	for _, id := range unixSocketIDs {
+		endpoints = append(endpoints, endpoint{unixSocketID: id})
+	}
+	return endpoints
+}

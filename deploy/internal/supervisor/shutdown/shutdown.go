@@ -1,0 +1,118 @@
+// Package shutdown stops a local stack, or one of its projects, so that each program can still reach its store when it
+// saves its state. The pure function order decides on the steps, and Stopper runs them.
+package shutdown
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
+)
+
+// Stopper stops the programs of a stack.
+type Stopper struct {
+	Components *components.Set
+	Fleet      *replicas.Fleet
+	Jobs       *jobs.Runner
+	Helpers    *helpers.Set
+}
+
+// StopAllButQueues stops the user's programs, the edges and the scalers. It calls stopAPI once no scaler needs the agent
+// API any more.
+func (s *Stopper) StopAllButQueues(stopAPI func()) {
+	if slices.ContainsFunc(s.Fleet.Functions(), func(f manifest.Function) bool { return len(tcpPorts(f)) > 0 }) {
+		s.stopBehindOpenTCPPorts()
+	}
+	s.Components.StopEdgesAndScalers()
+	stopAPI()
+	s.Fleet.BeginStop()
+	var jobsStopped sync.WaitGroup
+	jobsStopped.Go(s.Jobs.Stop)
+	processes := s.Helpers.TakeAll()
+	observed := s.observe(s.Fleet.Functions(), processes)
+	observed.prefersOneStep = true
+	s.runSteps(order(observed), processes, s.Fleet.Halt)
+	s.Fleet.Stop()
+	jobsStopped.Wait()
+}
+
+// stopBehindOpenTCPPorts drains the edges, and stops the user's programs while the TCP ports are still open, because
+// they are the only way to a database.
+func (s *Stopper) stopBehindOpenTCPPorts() {
+	functions := s.Fleet.Functions()
+	s.Components.DrainEdges()
+	s.Jobs.Stop() // first, because a run would use up its retries without the functions and processes
+	processes := s.Helpers.TakeAll()
+	s.runSteps(order(s.observe(functions, processes)), processes, func(names []string) {
+		s.Fleet.RefuseCalls(names)
+		s.Fleet.Halt(names) // before BeginStop, it disconnects a server's clients before its stop signal
+	})
+}
+
+// StopProject stops a project's functions, jobs and processes, while the stack keeps running.
+func (s *Stopper) StopProject(parts manifest.Parts, processes []*helpers.Helper) {
+	var jobNames []string
+	for i := range parts.Jobs {
+		jobNames = append(jobNames, parts.Jobs[i].Name)
+	}
+	processes = s.Helpers.Take(processes)
+	s.Jobs.Remove(jobNames) // first, because `slimfaas up` exits as soon as the functions are gone
+	var haltedCount atomic.Int64
+	s.runSteps(order(s.observe(parts.Functions, processes)), processes, func(names []string) {
+		if int(haltedCount.Add(int64(len(names)))) < len(parts.Functions) {
+			s.Fleet.Halt(names)
+			s.Fleet.RefuseCalls(names) // not earlier, because their last requests may queue async calls
+			return
+		}
+		s.Fleet.Remove(manifest.FunctionNames(parts.Functions), func() {
+			s.Components.Edges().AwaitUnpublished(parts.Functions)
+		})
+	})
+	s.Helpers.ReleasePorts(processes)
+}
+
+// runSteps returns when the programs of all steps have exited. halt must stop functions, and wait for them.
+func (s *Stopper) runSteps(steps []step, processes []*helpers.Helper, halt func(names []string)) {
+	var exited sync.WaitGroup
+	begun := make(chan struct{})
+	for _, step := range steps {
+		close(begun) // starts the second grace periods of the previous step
+		begun = make(chan struct{})
+		var exitedOrOverdue sync.WaitGroup
+		if len(step.functions) > 0 {
+			done := addOnce(&exitedOrOverdue)
+			s.Fleet.PostponeKill(step.waitingFunctions, done, begun)
+			exited.Go(func() {
+				halt(step.functions)
+				done()
+			})
+		}
+		for _, h := range processes {
+			if !slices.Contains(step.processes, h.Name()) {
+				continue
+			}
+			done := addOnce(&exitedOrOverdue)
+			if p := h.Running(); p != nil && slices.Contains(step.waitingProcesses, h.Name()) {
+				p.PostponeKill(done, begun)
+			}
+			exited.Go(func() {
+				h.Shutdown()
+				done()
+			})
+		}
+		exitedOrOverdue.Wait()
+	}
+	close(begun)
+	exited.Wait()
+}
+
+// addOnce adds a task to wg, and returns a function that ends it and may be called repeatedly.
+func addOnce(wg *sync.WaitGroup) (done func()) {
+	wg.Add(1)
+	return sync.OnceFunc(wg.Done)
+}
