@@ -3,6 +3,7 @@ package jobs
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -39,6 +40,13 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 		}
 	}
 	return nil
+}
+
+// Jobs returns the jobs, in no particular order.
+func (r *Runner) Jobs() []manifest.Job {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.jobs))
 }
 
 // Replace gives an existing job a new definition. Runs that have started finish with the old one.

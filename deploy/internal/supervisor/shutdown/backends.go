@@ -2,11 +2,15 @@ package shutdown
 
 import "slices"
 
-// endpoint is what a client is connected to: either a TCP port, or the server's end of a Unix connection.
+// endpoint is what a client is connected to: a TCP port, the server's end of a Unix connection, or a process that a
+// DependsOn names.
 type endpoint struct {
 	port         int
 	unixSocketID uint64
+	process      string
 }
+
+func (e endpoint) isDeclared() bool { return e.process != "" }
 
 // programSockets describes how a process or a function uses the network.
 type programSockets struct {
@@ -17,9 +21,11 @@ type programSockets struct {
 
 func (p programSockets) servesAny(endpoints []endpoint) bool { return containsAny(p.served, endpoints) }
 
-func (p programSockets) mayListen() bool { return len(p.served) > 0 || p.mayListenElsewhere }
+func (p programSockets) mayListen() bool {
+	return p.mayListenElsewhere || slices.ContainsFunc(p.served, func(e endpoint) bool { return !e.isDeclared() })
+}
 
-// findBackends reports for each process whether it must outlast the TCP servers.
+// findBackends reports for each process whether it must outlast the servers.
 func findBackends(processes []programSockets, servers programSockets) (isBackend []bool) {
 	// If no process owns a backend's port, any of them may be the script that stops that backend. Unix sockets do not
 	// count, because servers also use them for the system's log and name service.

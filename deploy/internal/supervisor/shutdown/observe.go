@@ -11,14 +11,24 @@ import (
 
 // observe describes the functions and processes of a stop. Reading sockets can be slow, so it does that only if the
 // order depends on them.
-func (s *Stopper) observe(functions []manifest.Function, processes []*helpers.Helper) (p programs) {
+func (s *Stopper) observe(
+	functions []manifest.Function, jobs []manifest.Job, processes []*helpers.Helper,
+) (p programs) {
 	for _, f := range functions {
-		p.functions = append(p.functions, function{name: f.Name, dependsOn: f.Spec.DependsOn, tcpPorts: tcpPorts(f)})
+		p.functions = append(p.functions, function{
+			name:         f.Name,
+			dependsOn:    f.Spec.DependsOn,
+			tcpPorts:     tcpPorts(f),
+			hasFixedPort: f.Spec.Port != 0,
+		})
+	}
+	for i := range jobs {
+		p.jobDependencies = append(p.jobDependencies, jobs[i].Configuration.DependsOn...)
 	}
 	for _, h := range processes {
-		p.processes = append(p.processes, helper{name: h.Name()})
+		p.processes = append(p.processes, helper{name: h.Name(), declaredName: h.DeclaredName})
 	}
-	if _, servers := splitByTCP(p.functions); len(servers) == 0 || len(processes) == 0 {
+	if plain, _, _ := p.classifyFunctions(); len(plain) == len(functions) || len(processes) == 0 {
 		return p
 	}
 	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
@@ -57,8 +67,12 @@ func tcpPorts(f manifest.Function) (edgePorts []int) {
 	return edgePorts
 }
 
-// serverPorts returns the ports on which clients reach a function's TCP server, through an edge or directly.
+// serverPorts returns the ports on which clients reach a function's fixed port or, through an edge or directly, its TCP
+// server.
 func serverPorts(f manifest.Function) (all []int) {
+	if f.Spec.Port != 0 {
+		all = append(all, f.Spec.Port)
+	}
 	for _, listen := range f.Spec.Listen {
 		if listen.TCP {
 			all = append(all, listen.Port, cmp.Or(listen.ReplicaPort, f.Spec.Port))

@@ -34,7 +34,7 @@ func (s *Stopper) StopAllButQueues(stopAPI func()) {
 	var jobsStopped sync.WaitGroup
 	jobsStopped.Go(s.Jobs.Stop)
 	processes := s.Helpers.TakeAll()
-	observed := s.observe(s.Fleet.Functions(), processes)
+	observed := s.observe(s.Fleet.Functions(), s.Jobs.Jobs(), processes)
 	observed.prefersOneStep = true
 	s.runSteps(order(observed), processes, s.Fleet.Halt)
 	s.Fleet.Stop()
@@ -48,7 +48,7 @@ func (s *Stopper) stopBehindOpenTCPPorts() {
 	s.Components.DrainEdges()
 	s.Jobs.Stop() // first, because a run would use up its retries without the functions and processes
 	processes := s.Helpers.TakeAll()
-	s.runSteps(order(s.observe(functions, processes)), processes, func(names []string) {
+	s.runSteps(order(s.observe(functions, s.Jobs.Jobs(), processes)), processes, func(names []string) {
 		s.Fleet.RefuseCalls(names)
 		s.Fleet.Halt(names) // before BeginStop, it disconnects a server's clients before its stop signal
 	})
@@ -63,7 +63,7 @@ func (s *Stopper) StopProject(parts manifest.Parts, processes []*helpers.Helper)
 	processes = s.Helpers.Take(processes)
 	s.Jobs.Remove(jobNames) // first, because `slimfaas up` exits as soon as the functions are gone
 	var haltedCount atomic.Int64
-	s.runSteps(order(s.observe(parts.Functions, processes)), processes, func(names []string) {
+	s.runSteps(order(s.observe(parts.Functions, parts.Jobs, processes)), processes, func(names []string) {
 		if int(haltedCount.Add(int64(len(names)))) < len(parts.Functions) {
 			s.Fleet.Halt(names)
 			s.Fleet.RefuseCalls(names) // not earlier, because their last requests may queue async calls
