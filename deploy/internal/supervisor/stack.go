@@ -79,7 +79,13 @@ func newStack(o Options, state stackdir.Dir, programs *components.Set, processMa
 	}
 	s.helpers = helpers.NewSet(helpers.Options{Starter: s.starter, Ports: s.portAllocator, Environ: o.Environ, URL: url})
 	s.waker = &projects.Waker{Edges: programs.Edges(), Fleet: s.fleet, StateDir: state, Log: o.Log}
-	s.stopper = &shutdown.Stopper{Components: programs, Fleet: s.fleet, Jobs: s.jobRunner, Helpers: s.helpers}
+	s.stopper = &shutdown.Stopper{
+		Components:  programs,
+		Fleet:       s.fleet,
+		Jobs:        s.jobRunner,
+		Helpers:     s.helpers,
+		ForceStopCh: o.ForceStopCh,
+	}
 	return s
 }
 

@@ -24,10 +24,9 @@ import (
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
 //
-// The drain signal starts the same steps, but leaves the TCP ports and their connections open. After step 4 and the
-// usual wait for those connections, the edge closes its admin listener to show that it has drained, and serves the
-// ports until ctx is done. A local stack stops its applications meanwhile, because they have no other way to their
-// databases.
+// The drain signal starts the same steps, but leaves the TCP ports and their connections open. After step 4, the edge
+// closes its admin listener to show that it has drained, and serves the ports until ctx is done. A local stack stops
+// its applications meanwhile, because they have no other way to their databases.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.servers.public.Addr().String(), "internal", a.servers.internal.Addr().String(),
 		"admin", a.servers.admin.Addr().String())
@@ -111,9 +110,6 @@ func (a *App) Run(ctx context.Context) error {
 	stopDelivering()
 	err = errors.Join(err, deliveryTasks.Wait())
 	if keepsTCPPorts {
-		drainCtx, cancel := context.WithDeadline(backgroundCtx, a.drainStartedAt.Load().Add(a.options.Drain.Timeout))
-		a.functionPorts.AwaitIdle(drainCtx)
-		cancel()
 		stopAdmin()
 		select {
 		case <-ctx.Done():

@@ -144,17 +144,8 @@ func (m *Manager) Drain(timeout time.Duration) {
 	defer m.abortTCP()
 	timer := time.AfterFunc(timeout, m.abortTCP)
 	defer timer.Stop()
-	m.AwaitIdle(context.Background())
-}
-
-// AwaitIdle waits until no TCP connection is open, or ctx is done. Only one goroutine at a time may call it or Drain.
-func (m *Manager) AwaitIdle(ctx context.Context) {
 	for m.tcpConnCount.Load() > 0 {
-		select {
-		case <-m.tcpConnEnded:
-		case <-ctx.Done():
-			return
-		}
+		<-m.tcpConnEnded
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // tlsEnvVar, true or false, overrides the manifest's cluster.tls.
@@ -147,25 +148,28 @@ func (s *Set) StopEdgesAndScalers() {
 // StopQueues stops the queue. It goes last, because edges and scalers close their sessions with it.
 func (s *Set) StopQueues() { restarter.ShutdownAll(s.queueRestarters) }
 
-// DrainEdges makes the edges finish their calls, wait for their TCP connections, and close all but their TCP ports.
-// An edge closes its admin listener last. The wait also ends after the edges' grace period, or at a forced stop.
-func (s *Set) DrainEdges() {
+// DrainEdges makes the edges finish their calls, and close all but their TCP ports. An edge closes its admin listener
+// last. The wait also ends after the edges' grace period, or at a forced stop. The result is when the time for running
+// calls and connections ends.
+func (s *Set) DrainEdges() (drainEndsAt time.Time) {
+	drainTimeout, _ := typed.Duration(s.plan.settingOf("edge", "EDGE_DRAIN"), time.Second) // the edge has accepted it
+	drainEndsAt = time.Now().Add(s.plan.durationSetting("EDGE_DRAIN_DELAY") + drainTimeout)
 	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
 	for {
 		draining := slices.DeleteFunc(slices.Clone(s.edgeRestarters), func(edge *restarter.Restarter) bool {
 			return !isListening(s.plan.address(edge.Name(), "admin"))
 		})
 		if len(draining) == 0 {
-			return
+			return drainEndsAt
 		}
 		for _, edge := range draining {
 			edge.RequestDrain() // each time, because the edge may have been restarted
 		}
 		select {
 		case <-gracePeriodEnded:
-			return
+			return drainEndsAt
 		case <-s.starter.ForceStopCh:
-			return
+			return drainEndsAt
 		case <-time.After(readyPollInterval):
 		}
 	}

@@ -49,6 +49,18 @@ func (r *Runner) Jobs() []manifest.Job {
 	return slices.Collect(maps.Values(r.jobs))
 }
 
+// HasActiveRuns reports whether any run has not ended.
+func (r *Runner) HasActiveRuns() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, rn := range r.runs {
+		if rn.jobPresence == jobPresent && !r.runStates.Run(name).Ended() {
+			return true
+		}
+	}
+	return false
+}
+
 // Replace gives an existing job a new definition. Runs that have started finish with the old one.
 func (r *Runner) Replace(j manifest.Job) {
 	r.mu.Lock()

@@ -46,6 +46,7 @@ type step struct {
 	// Some of them may be waiting for a program of a later step to disconnect. If one of these outlasts its grace
 	// period, the next step begins, and it gets a second one.
 	waitingFunctions, waitingProcesses []string
+	tcpPorts                           []int // of the functions
 }
 
 // order returns the steps of a stop, so that as many programs as possible can still reach their stores when they save:
@@ -139,6 +140,7 @@ func (o *orderer) addFunctions(functions []function) { o.add(o.stepOf(functions)
 func (o *orderer) stepOf(functions []function) step {
 	s := step{functions: namesOf(functions)}
 	for _, f := range functions {
+		s.tcpPorts = append(s.tcpPorts, f.tcpPorts...)
 		// A function may wait for a process to close a connection that passes no edge.
 		if containsAny(usedBy(o.processes), f.direct) {
 			s.waitingFunctions = append(s.waitingFunctions, f.name)

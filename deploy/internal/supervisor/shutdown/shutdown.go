@@ -6,11 +6,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
 )
 
@@ -20,6 +22,8 @@ type Stopper struct {
 	Fleet      *replicas.Fleet
 	Jobs       *jobs.Runner
 	Helpers    *helpers.Set
+	// ForceStopCh is closed to end all waiting.
+	ForceStopCh <-chan struct{}
 }
 
 // StopAllButQueues stops the user's programs, the edges and the scalers. It calls stopAPI once no scaler needs the agent
@@ -36,7 +40,7 @@ func (s *Stopper) StopAllButQueues(stopAPI func()) {
 	processes := s.Helpers.TakeAll()
 	observed := s.observe(s.Fleet.Functions(), s.Jobs.Jobs(), processes)
 	observed.prefersOneStep = true
-	s.runSteps(order(observed), processes, s.Fleet.Halt)
+	s.runSteps(order(observed), processes, time.Time{}, s.Fleet.Halt)
 	s.Fleet.Stop()
 	jobsStopped.Wait()
 }
@@ -45,10 +49,16 @@ func (s *Stopper) StopAllButQueues(stopAPI func()) {
 // they are the only way to a database.
 func (s *Stopper) stopBehindOpenTCPPorts() {
 	functions := s.Fleet.Functions()
-	s.Components.DrainEdges()
+	drainEndsAt := s.Components.DrainEdges()
+	var allTCPPorts []int
+	for _, f := range functions {
+		allTCPPorts = append(allTCPPorts, tcpPorts(f)...)
+	}
+	// A run may be in the middle of a query, and rarely has a handler for its stop signal.
+	s.waitWhile(drainEndsAt, func() bool { return s.Jobs.HasActiveRuns() && hasConnections(allTCPPorts) })
 	s.Jobs.Stop() // first, because a run would use up its retries without the functions and processes
 	processes := s.Helpers.TakeAll()
-	s.runSteps(order(s.observe(functions, s.Jobs.Jobs(), processes)), processes, func(names []string) {
+	s.runSteps(order(s.observe(functions, s.Jobs.Jobs(), processes)), processes, drainEndsAt, func(names []string) {
 		s.Fleet.RefuseCalls(names)
 		s.Fleet.Halt(names) // before BeginStop, it disconnects a server's clients before its stop signal
 	})
@@ -63,7 +73,7 @@ func (s *Stopper) StopProject(parts manifest.Parts, processes []*helpers.Helper)
 	processes = s.Helpers.Take(processes)
 	s.Jobs.Remove(jobNames) // first, because `slimfaas up` exits as soon as the functions are gone
 	var haltedCount atomic.Int64
-	s.runSteps(order(s.observe(parts.Functions, parts.Jobs, processes)), processes, func(names []string) {
+	s.runSteps(order(s.observe(parts.Functions, parts.Jobs, processes)), processes, time.Time{}, func(names []string) {
 		if int(haltedCount.Add(int64(len(names)))) < len(parts.Functions) {
 			s.Fleet.Halt(names)
 			s.Fleet.RefuseCalls(names) // not earlier, because their last requests may queue async calls
@@ -76,11 +86,13 @@ func (s *Stopper) StopProject(parts manifest.Parts, processes []*helpers.Helper)
 	s.Helpers.ReleasePorts(processes)
 }
 
-// runSteps returns when the programs of all steps have exited. halt must stop functions, and wait for them.
-func (s *Stopper) runSteps(steps []step, processes []*helpers.Helper, halt func(names []string)) {
+// runSteps returns when the programs of all steps have exited. Until drainEndsAt, a TCP function waits for its
+// clients to disconnect. halt must stop functions, and wait for them.
+func (s *Stopper) runSteps(steps []step, processes []*helpers.Helper, drainEndsAt time.Time, halt func([]string)) {
 	var exited sync.WaitGroup
 	begun := make(chan struct{})
 	for _, step := range steps {
+		s.waitWhile(drainEndsAt, func() bool { return hasConnections(step.tcpPorts) })
 		close(begun) // starts the second grace periods of the previous step
 		begun = make(chan struct{})
 		var exitedOrOverdue sync.WaitGroup
@@ -110,6 +122,20 @@ func (s *Stopper) runSteps(steps []step, processes []*helpers.Helper, halt func(
 	close(begun)
 	exited.Wait()
 }
+
+// waitWhile waits until the condition is false, the deadline has passed, or the stop is forced.
+func (s *Stopper) waitWhile(deadline time.Time, condition func() bool) {
+	const pollInterval = 50 * time.Millisecond
+	for time.Now().Before(deadline) && condition() {
+		select {
+		case <-s.ForceStopCh:
+			return
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+func hasConnections(tcpPorts []int) bool { return slices.ContainsFunc(tcpPorts, ports.HasConnections) }
 
 // addOnce adds a task to wg, and returns a function that ends it and may be called repeatedly.
 func addOnce(wg *sync.WaitGroup) (done func()) {
