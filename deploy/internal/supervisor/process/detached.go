@@ -192,6 +192,23 @@ func (p *Process) mayBelongToAnother(info procInfo) bool {
 	return false
 }
 
+// claimForegroundServers adds the sessions of the spared processes whose parent is a member, and that write to a log
+// file. PHP-FPM looks like that in the foreground. A daemon that others may share has lost its parent by now, and a
+// browser has no log. Call it once, when the stop begins.
+func (t *processTree) claimForegroundServers() {
+	for hasClaimed := true; hasClaimed; {
+		hasClaimed = false
+		for pid, info := range t.spared {
+			if _, hasParent := t.members[info.parentPID]; hasParent && writesToRegularFile(pid) {
+				t.scope.sessions[info.sessionID] = true
+				t.members[pid] = info
+				delete(t.spared, pid)
+				hasClaimed = true
+			}
+		}
+	}
+}
+
 // awaitDetaching refreshes the tree until no member is busy.
 func (t *processTree) awaitDetaching() {
 	for deadline := time.Now().Add(detachTimeout); t.refresh() && time.Now().Before(deadline); {

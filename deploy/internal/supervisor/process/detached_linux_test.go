@@ -37,10 +37,10 @@ var detachCases = map[string]struct {
 	"a browser":                    {`setsid $IDLE >/dev/null 2>&1 &`, true},
 	"a daemon with a log":          {`(setsid $IDLE >log 2>&1 &)`, true},
 	"a daemon without the mark":    {`(env -i PATH="$PATH" setsid $IDLE >log 2>&1 &)`, true},
-	"its child with a pipe":        {`setsid sh -c 'x=$(setsid $IDLE)' >log 2>&1 &`, true},
-	"its orphan with a pipe":       {`setsid sh -c 'x=$($IDLE &)' >log 2>&1 &`, true},
-	"output through cat":           {`setsid bash -c 'exec > >(exec cat); echo x; until [ -s log ]; do sleep 0.01; done; exec $IDLE' >log 2>&1 &`, true},
-	"a daemon on another port":     {`PORT=0 setsid $LISTEN >log 2>&1 &`, true},
+	"its child with a pipe":        {`(setsid sh -c 'x=$(setsid $IDLE)' >log 2>&1 &)`, true},
+	"its orphan with a pipe":       {`(setsid sh -c 'x=$($IDLE &)' >log 2>&1 &)`, true},
+	"output through cat":           {`(setsid bash -c 'exec > >(exec cat); echo x; until [ -s log ]; do sleep 0.01; done; exec $IDLE' >log 2>&1 &)`, true},
+	"a daemon on another port":     {`(PORT=0 setsid $LISTEN >log 2>&1 &)`, true},
 	"a worker with our output":     {`setsid $IDLE &`, false},
 	"a worker with our stderr":     {`setsid $IDLE >log &`, false},
 	"a worker in our session":      {`nohup $IDLE >log 2>&1 &`, false},
@@ -91,6 +91,9 @@ func TestStopSparesOnlyDetachedProcesses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, child := startDetaching(t, c.script+"\nexec sleep 1000", Spec{})
+			testkit.Eventually(t, testkit.Deadline, "the script has reached its last line", func() bool {
+				return slices.Equal(readArgv(p.PID), []string{"sleep", "1000"}) // so a daemon has lost its parent
+			})
 			p.Stop(nil)
 			wantAlive(t, child, c.wantSpared)
 			if toKill, _ := newLeftoverSearch(testManager.StateDir()).scan(); toKill[child.pid].pid != 0 {
@@ -149,6 +152,21 @@ func TestStopEndsUnmarkedDaemonOnThePort(t *testing.T) {
 	p, child := startDetaching(t, `(env -i PATH="$PATH" PORT=$PORT setsid $LISTEN >log 2>&1 &); exec sleep 1000`, Spec{})
 	p.Stop(nil)
 	wantAlive(t, child, false)
+}
+
+// PHP-FPM starts a session in the foreground too, and makes its log its standard error.
+func TestStopEndsChildThatLogsToAFile(t *testing.T) {
+	t.Parallel()
+	for _, script := range []string{
+		"setsid $IDLE >/dev/null 2>log & exec sleep 1000",
+		"setsid $IDLE >log 2>/dev/null & wait",
+		"setsid sh -c 'setsid $IDLE & wait' >log 2>&1 & exec sleep 1000",
+		"setsid sh -c '$IDLE >/dev/null 2>&1 & wait' >log 2>&1 & exec sleep 1000",
+	} {
+		p, child := startDetaching(t, script, Spec{})
+		p.Stop(nil)
+		wantAlive(t, child, false)
+	}
 }
 
 func TestStopEndsWorkerInItsWrappersTerminal(t *testing.T) {
@@ -217,7 +235,7 @@ func TestRecordWithoutSessionSparesNothing(t *testing.T) {
 
 func TestShortLivedChildrenDoNotEndangerADetachedProcess(t *testing.T) {
 	t.Parallel()
-	p, child := startDetaching(t, `setsid sh -c 'echo $$ >pid; while env true; do :; done' >log 2>&1 & exec sleep 1000`, Spec{})
+	p, child := startDetaching(t, `setsid sh -c 'echo $$ >pid; while env true; do :; done' >/dev/null 2>&1 & exec sleep 1000`, Spec{})
 	p.Stop(nil)
 	for range 20 {
 		if _, spared := newLeftoverSearch(testManager.StateDir()).scan(); spared[child.pid].pid == 0 {

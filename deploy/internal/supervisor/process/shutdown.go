@@ -75,6 +75,7 @@ func (p *Process) supervise(spec Spec) {
 		if !p.wasStopped {
 			t.awaitDetaching()
 		}
+		t.claimForegroundServers()
 	}
 	p.leftDescendants = !p.wasStopped && t.refresh() && len(t.members) > 0
 	if t.terminate(spec.GracePeriod) {

@@ -92,6 +92,9 @@ func readArgvAndEnviron(pid int) (argv, environ []string) {
 // writesToTerminal cannot tell, for the same reason as readStandardPipes.
 func writesToTerminal(int) bool { return false }
 
+// writesToRegularFile finds no file, for the same reason as readStandardPipes.
+func writesToRegularFile(int) bool { return false }
+
 // readStandardPipes finds no pipe, because sysctl does not list the files of a process.
 func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
 	_, err := unix.Getsid(pid)

@@ -126,6 +126,14 @@ func writesToTerminal(pid int) bool {
 	return strings.HasPrefix(target, "/dev/pts/")
 }
 
+// writesToRegularFile reports whether the standard output or error of a process is a regular file.
+func writesToRegularFile(pid int) bool {
+	return slices.ContainsFunc([]int{1, 2}, func(fd int) bool {
+		info, err := os.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, fd))
+		return err == nil && info.Mode().IsRegular()
+	})
+}
+
 // readStandardPipes returns false for a process that is exiting, because the kernel has closed its files.
 func readStandardPipes(pid int) (_ standardPipes, isRunning bool) {
 	read := func(fd int) string {
