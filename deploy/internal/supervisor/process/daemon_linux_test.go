@@ -21,12 +21,12 @@ func TestStopEndsServerThatAnOutsideDaemonRuns(t *testing.T) {
 }
 
 // PostgreSQL forks a backend with its own session for each client, and waits for them after SIGTERM.
-func TestLastChanceReachesForkedWorkersWithALogFile(t *testing.T) {
+func TestLastChanceReachesForkedWorkersWithoutOutput(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("python3 is not installed")
 	}
-	const server = `exec python3 >log 2>&1 -c 'import os, signal, time
+	const server = `exec python3 >/dev/null 2>&1 -c 'import os, signal, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 if os.fork():
     os.wait()

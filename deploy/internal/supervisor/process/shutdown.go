@@ -187,7 +187,7 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 }
 
 // addForkedWorkers takes back the spared processes that are copies of a member, which may be waiting for them.
-// PostgreSQL's backends have their own sessions, so they look detached if it logs to a file.
+// PostgreSQL's backends have their own sessions, so they look detached if its output is discarded.
 func (t *processTree) addForkedWorkers() {
 	for pid, info := range t.spared {
 		if _, hasParent := t.members[info.parentPID]; hasParent && info.isFork {
