@@ -92,7 +92,8 @@ sections:
         dotnet: true
         description: >-
           Functions that must be ready before this one starts. They stay awake as long as it does, and stop after it. Write
-          `name.namespace` for a function in another namespace. With Compose, it adds to `depends_on`, unless it is empty.
+          `name.namespace` for a function in another namespace, and `processes:NAME` for a local process that must stop
+          after it. With Compose, it adds to `depends_on`, unless it is empty.
           See [Dependencies](../guides/dependencies.md).
       - name: SlimFaas/ReplicasStartAsSoonAsOneFunctionRetrieveARequest
         type: boolean
