@@ -19,7 +19,8 @@ func TestStopKeepsDeclaredOrder(t *testing.T) {
 	const (
 		store = `store: {command: "redis-server --bind 127.0.0.1 --port %[2]d", health: {tcp: true},
   annotations: {SlimFaas/Port: "%[2]d"}}`
-		site     = `site: {command: "slimfaas files .", annotations: {SlimFaas/DependsOn: store}}`
+		site     = `site: {command: "slimfaas files ."}`
+		needing  = `site: {command: "slimfaas files .", annotations: {SlimFaas/DependsOn: store}}`
 		tcpCache = `cache: {command: "redis-server --port {port}", annotations: {SlimFaas/Listen: %[1]d/tcp}}`
 		worker   = `server: {command: "node server.js 0 %[2]d"}`
 	)
@@ -27,9 +28,9 @@ func TestStopKeepsDeclaredOrder(t *testing.T) {
 		functions, processes string
 		hasNeighbor          bool
 	}{
-		"named store beside a TCP function": {site + ", " + store + ", " + tcpCache, worker, false},
-		"fixed-port store":                  {store, worker, false},
-		"fixed-port store, one of two":      {store, worker, true},
+		"named store beside a TCP function": {needing + ", " + store + ", " + tcpCache, worker, false},
+		"fixed-port store":                  {site + ", " + store, worker, false},
+		"fixed-port store, one of two":      {site + ", " + store, worker, true},
 		"named process": {
 			`server: {command: "node server.js {port} %[2]d idle", health: {tcp: true},
   annotations: {SlimFaas/DependsOn: "processes:store"}}`,
