@@ -84,7 +84,8 @@ func (t *portTable) awaitDeclaredPorts(
 		if !ok {
 			return err
 		}
-		mayBecomeFree := time.Since(start) < components.UnpublishTimeout // the edge of another stack closes a port after `down`
+		// The edge of another stack closes a port after `down`.
+		mayBecomeFree := time.Since(start) < components.UnpublishTimeout
 		if owner := taken.user.project; owner != nil {
 			mayBecomeFree = t.clients.isLeaving(owner.session)
 		}

@@ -203,8 +203,8 @@ func describeUnavailablePort(port int) string {
 	return fmt.Sprintf("port %d is in use, or needs privileges", port)
 }
 
-// awaitEdgePorts waits until the edge listens on the functions' ports, for at most components.EdgeSyncTimeout. It returns the
-// URLs of the open ports by function name, and a note about each port that stays closed.
+// awaitEdgePorts waits until the edge listens on the functions' ports, for at most components.EdgeSyncTimeout. It
+// returns the URLs of the open ports by function name, and a note about each port that stays closed.
 func (t *portTable) awaitEdgePorts(
 	ctx context.Context, functions []manifest.Function, reserved edgePorts,
 ) (urls map[string][]string, notes []string) {

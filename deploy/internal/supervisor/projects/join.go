@@ -116,7 +116,8 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 func (m *Manager) pausedFunctionMessages(functions []manifest.Function) (notes []string) {
 	for i := range functions {
 		if name := functions[i].Name; m.opts.StateDir.IsPaused(name) {
-			notes = append(notes, name+" is paused, and does not start until you run "+m.claims.suggester().Command("resume", name))
+			resume := m.claims.suggester().Command("resume", name)
+			notes = append(notes, name+" is paused, and does not start until you run "+resume)
 		}
 	}
 	return notes

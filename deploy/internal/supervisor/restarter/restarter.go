@@ -201,7 +201,8 @@ func (r *Restarter) runOnce(exitCount int) (reason string, failed, stopped bool)
 	}
 	// An exit code of 128 or more means that a signal killed the process.
 	if r.config.OnFailure != nil && p.Failed() && p.ExitCode() < 128 {
-		r.config.OnFailure(r.config.Name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), MaxErrorLineBytes))
+		lastLine := printable.LastLine(string(p.WaitOutputTail()), MaxErrorLineBytes)
+		r.config.OnFailure(r.config.Name, p.ExitDescription(), lastLine)
 	}
 	keepsExiting := r.config.Policy == manifest.RestartAlways && exitCount+1 >= MaxReportedExits
 	if r.config.IsHelper && (p.Failed() || p.LeftDescendants() || keepsExiting) {

@@ -183,9 +183,9 @@ func (o *orderer) addClients(servers, later []function) {
 	o.processes = backends
 }
 
-// addAllButKnownBackends is for a stack that prefers one step. After the clients, it adds the processes that only may be
-// backends, because they may as well be idle workers. They stop before the named servers, but together with the others,
-// as nothing says which needs which. It returns the remaining servers.
+// addAllButKnownBackends is for a stack that prefers one step. After the clients, it adds the processes that only may
+// be backends, because they may as well be idle workers. They stop before the named servers, but together with the
+// others, as nothing says which needs which. It returns the remaining servers.
 func (o *orderer) addAllButKnownBackends(servers []function, isNamed func(function) bool) (remaining []function) {
 	o.addClients(servers, nil)
 	used := withEndpointsOfBackends(combine(servers).used, socketsOf(o.processes))

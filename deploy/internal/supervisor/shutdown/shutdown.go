@@ -26,8 +26,8 @@ type Stopper struct {
 	ForceStopCh <-chan struct{}
 }
 
-// StopAllButQueues stops the user's programs, the edges and the scalers. It calls stopAPI once no scaler needs the agent
-// API any more.
+// StopAllButQueues stops the user's programs, the edges and the scalers. It calls stopAPI once no scaler needs the
+// agent API any more.
 func (s *Stopper) StopAllButQueues(stopAPI func()) {
 	if slices.ContainsFunc(s.Fleet.Functions(), func(f manifest.Function) bool { return len(tcpPorts(f)) > 0 }) {
 		s.stopBehindOpenTCPPorts()
