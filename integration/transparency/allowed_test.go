@@ -164,8 +164,8 @@ var allowances = []allowance{
 		protection: "waiting page", outcomes: `503 complete`,
 	},
 	{
-		difference: "With `SlimFaas/WaitingPage`, a browser also gets that page with status 503 instead of the function's " +
-			"own 404 or 5xx response, until a replica has been ready for 5 seconds.",
+		difference: "With `SlimFaas/WaitingPage`, a browser also gets that page with status 503 instead of " +
+			"the function's own 404 or 5xx response, until a replica has been ready for 5 seconds.",
 		reason:     "Many applications register their routes after they report healthy.",
 		protection: "waiting page", outcomes: `503 complete`,
 	},

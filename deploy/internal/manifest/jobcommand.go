@@ -56,6 +56,10 @@ func (b *manifestBuilder) readJobCommand(n *node, keyPath string, env map[string
 
 // scriptWithArgs adds "$@" to the last command of a script, if the arguments belong there. Otherwise it returns the
 // script as it is, with the number of arguments that it reads.
+//
+// They belong there in a script of one line, such as `cd app && ./purge`, and in one of several lines without a final
+// newline. They do not if that command already has "$@", or if it uses $1 and ends in a newline, a semicolon or a
+// comment. A script that ends in a subshell, a loop or another compound command gets them only as $1, $2 and "$@".
 func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 	file := parseScript(text)
 	if misusesAllArgs(file, env) {

@@ -32,7 +32,8 @@ func (d *Drain) closeEarly(in Input) {
 		}
 		work := totalWork(victim, in)
 		hasConnections := work.Connections > 0
-		// The first event may still reach the clients, but deliveries that overlap might never leave a gap.
+		// The first event may still reach the clients, but deliveries that overlap might never leave a gap. So once
+		// a restart's victim has taken an event and has no request left, even its busy relays are closed.
 		mayBeRelaying := work.HasTakenEvent || work.Events > 1
 		switch {
 		case v.Closure == CloseAll:

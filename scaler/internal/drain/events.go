@@ -43,6 +43,9 @@ func (d *Drain) setDeliveriesApart(in Input) func(edge string, victim Victim) Re
 
 // countsDeliveriesAsRequests reports whether somebody gains if a restart's victim finishes its earlier deliveries
 // before its last step. That costs no time unless newer ones pile up.
+//
+// So in a restart of all replicas, a victim with one long delivery goes on serving calls and taking events. Once two
+// newer deliveries overlap, its last step begins, in which it takes neither.
 func (d *Drain) countsDeliveriesAsRequests(v *victimState, in Input) bool {
 	work := totalWork(v.Victim, in)
 	arePilingUp := work.Events+work.ServedEvents > 1

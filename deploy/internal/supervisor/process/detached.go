@@ -12,7 +12,8 @@ import (
 )
 
 // A process has detached itself if it has left the supervisor's session, and its output is no pipe or socket. That is
-// how a browser or tmux survives the program that started it. With Options.SpareDetached, it survives a stop too.
+// how a browser or tmux survives the program that started it. With Options.SpareDetached, it survives a stop too,
+// unless a claim below takes it back.
 
 const (
 	// detachTimeout limits the wait for busy descendants of a command that has exited. A daemon detaches only after
@@ -193,8 +194,9 @@ func (p *Process) mayBelongToAnother(info procInfo) bool {
 }
 
 // claimForegroundServers adds the sessions of the spared processes whose parent is a member, and that write to a log
-// file. PHP-FPM looks like that in the foreground. A daemon that others may share has lost its parent by now, and a
-// browser has no log. Call it once, when the stop begins.
+// file. PHP-FPM looks like that in the foreground. A daemon that others may share has lost its parent by now. A browser
+// usually has no log, but is claimed too if it inherits output that the command has redirected to a file. Call it once,
+// when the stop begins.
 func (t *processTree) claimForegroundServers() {
 	for hasClaimed := true; hasClaimed; {
 		hasClaimed = false

@@ -11,7 +11,8 @@ import (
 )
 
 // uploadStallTimeout is how long an upload may make no progress once the replica has acknowledged it. Its host
-// opens the receive window in steps, so even a steady reader causes pauses.
+// opens the receive window in steps, so even a steady reader causes pauses, and one below about 40 kB/s can count as
+// stalled.
 const uploadStallTimeout = 15 * time.Second
 
 // challengeStallTimeout is the same limit after an authentication challenge, where no data can be lost.
@@ -22,7 +23,8 @@ var ErrUploadTimeout = fmt.Errorf("sending the rest of the request body: %w", co
 
 // UploadOutlivesResponse reports whether the rest of a request body must still be sent after the end of resp. A handler
 // may acknowledge a request first, and read it afterwards. A body of unknown length is excluded, because it may go on
-// until its sender sees the end of the response.
+// until its sender sees the end of the response. After any other status than 2xx, or with Connection: close, the
+// replica does not want the rest.
 func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
 	isSuccess := resp.StatusCode >= 200 && resp.StatusCode <= 299
 	return r.ContentLength > 0 && isSuccess && !resp.Close
