@@ -3,11 +3,14 @@ package call
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
@@ -130,5 +133,44 @@ func TestOnlyWindowsAndFramesWantWaitingPage(t *testing.T) {
 		if got := wantsWaitingPage(r); got != c.want {
 			t.Errorf("wantsWaitingPage() of a %s = %t, want %t", name, got, c.want)
 		}
+	}
+}
+
+func TestWaitingPageReplacesErrorsAfterWake(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		readyFor time.Duration
+		status   int
+		want     string
+	}{
+		{4 * time.Second, http.StatusNotFound, "waiting page"},
+		{4 * time.Second, http.StatusBadGateway, "waiting page"},
+		{4 * time.Second, http.StatusForbidden, "own response"},
+		{6 * time.Second, http.StatusNotFound, "own response"},
+		{6 * time.Second, http.StatusInternalServerError, "own response"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			set := replica.NewSet(load.NewTracker())
+			set.Apply(&wire.FunctionRecord{
+				Name:    "web",
+				Version: &wire.Version{Epoch: 1, Seq: 1},
+				Replicas: []*wire.Replica{
+					{Name: "web-0", Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
+				},
+			}, &function.Specification{})
+			f, _ := set.Get("web")
+			time.Sleep(c.readyFor)
+			recorder := httptest.NewRecorder()
+			w := &startupErrorWriter{
+				ResponseWriter:   recorder,
+				function:         f,
+				writeWaitingPage: func(w http.ResponseWriter) { _, _ = io.WriteString(w, "waiting page") },
+			}
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, "own response")
+			if got := recorder.Body.String(); got != c.want {
+				t.Errorf("body for a %d of a replica ready for %v = %q, want %q", c.status, c.readyFor, got, c.want)
+			}
+		})
 	}
 }
