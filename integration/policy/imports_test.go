@@ -67,6 +67,7 @@ var allowedImporters = map[string][]string{
 	"github.com/containerd/errdefs":      {"scaler/internal/dockeragent/..."},
 	"github.com/fsnotify/fsnotify":       {"deploy/internal/filewatch"},
 	"github.com/git-pkgs/gitignore":      {"deploy/internal/filewatch"},
+	"github.com/go-logr/logr":            {"edge/internal/telemetry/tracing"},
 	"github.com/gorilla/websocket": {
 		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin", "integration/harness",
 		"integration/bench/echo", "integration/internal/tally",

@@ -5,15 +5,18 @@ package tracing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -52,7 +55,10 @@ func New(ctx context.Context, edgeName, version string, getenv func(string) stri
 	if unsupported := unsupportedPropagators(getenv("OTEL_PROPAGATORS")); unsupported != "" {
 		log.Warn("ignoring unsupported propagators; only W3C trace context is read", "OTEL_PROPAGATORS", unsupported)
 	}
-	exporter, err := otlptracehttp.New(ctx)
+	// These come first, because the SDK reports invalid variables as it reads them, by default as plain text.
+	otel.SetLogger(logr.New(sdkLogSink{log}))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces failed", "err", err) }))
+	exporter, err := otlptrace.New(ctx, utf8Client{otlptracehttp.NewClient()})
 	if err != nil {
 		log.Warn("tracing disabled", "reason", fmt.Errorf("OTEL_EXPORTER_OTLP_…: %w", err))
 		return nil
@@ -65,7 +71,6 @@ func New(ctx context.Context, edgeName, version string, getenv func(string) stri
 	if err != nil { // res still has the attributes that could be read
 		log.Warn("ignoring invalid trace resource attributes", "OTEL_RESOURCE_ATTRIBUTES", err)
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces failed", "err", err) }))
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
 	return &Tracer{provider: provider, tracer: provider.Tracer(instrumentationScope)}
 }
@@ -139,7 +144,7 @@ func (t *Tracer) StartRequest(r *http.Request) (*http.Request, RequestSpan) {
 }
 
 // End ends the span. function is empty if the request matched none, status is 0 if no response was sent, and
-// aborted means that the response was cut short.
+// aborted means that the request failed because its response was cut short.
 func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	if s.span == nil {
 		return
@@ -184,6 +189,21 @@ func RecordWait(ctx context.Context, phases ...Phase) {
 		phaseStart = phaseStart.Add(p.Duration)
 		span.End(trace.WithTimestamp(phaseStart))
 	}
+}
+
+// RecordFailedWait adds a child span to the span in ctx for a wait for a replica that ends now with err.
+func RecordFailedWait(ctx context.Context, startedAt time.Time, err error) {
+	parent := trace.SpanFromContext(ctx)
+	if !parent.IsRecording() {
+		return
+	}
+	_, span := parent.TracerProvider().Tracer(instrumentationScope).Start(ctx, "wait", trace.WithTimestamp(startedAt))
+	reason := err.Error()
+	if errors.Is(err, context.Canceled) {
+		reason = "the caller left"
+	}
+	span.SetStatus(codes.Error, reason)
+	span.End()
 }
 
 // AttemptSpan is the span of one attempt of an asynchronous call.
