@@ -196,10 +196,6 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 	}
 	if waitTimes != (replica.WaitTimes{}) {
 		w.Header().Set("Server-Timing", waitTimes.ServerTiming())
-		tracing.RecordWait(r.Context(),
-			tracing.Phase{Name: "wake", Duration: waitTimes.Wake},
-			tracing.Phase{Name: "start", Duration: waitTimes.Start},
-			tracing.Phase{Name: "probe", Duration: waitTimes.Probe})
 	}
 	h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
 }
@@ -211,6 +207,31 @@ func (h *Handler) acquire(
 	if lease, ok := wake.TryAcquire(info.Function); ok { // first, in case a drain begins just now
 		return lease, replica.WaitTimes{}, nil
 	}
+	startedAt := time.Now()
+	lease, waitTimes, err := h.awaitReplica(r, info, policy)
+	if err == nil || policy.maxWait > 0 { // a caller that asked not to wait has no wait that could fail
+		traceWait(r.Context(), startedAt, waitTimes, err)
+	}
+	return lease, waitTimes, err
+}
+
+// traceWait adds a wait that ends now to the call's trace: its phases if it got a replica, and otherwise its error.
+func traceWait(ctx context.Context, startedAt time.Time, waitTimes replica.WaitTimes, err error) {
+	switch {
+	case err != nil:
+		tracing.RecordFailedWait(ctx, startedAt, err)
+	case waitTimes != (replica.WaitTimes{}):
+		tracing.RecordWait(ctx,
+			tracing.Phase{Name: "wake", Duration: waitTimes.Wake},
+			tracing.Phase{Name: "start", Duration: waitTimes.Start},
+			tracing.Phase{Name: "probe", Duration: waitTimes.Probe})
+	}
+}
+
+// awaitReplica is the part of acquire for a function that has no free replica.
+func (h *Handler) awaitReplica(
+	r *http.Request, info *httpapi.RequestInfo, policy waitPolicy,
+) (*replica.Lease, replica.WaitTimes, error) {
 	if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
 		return nil, replica.WaitTimes{}, replica.ErrCallerHoldsGroup
 	}
@@ -435,7 +456,9 @@ func (h *Handler) waitForLease(
 	}
 	// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
 	// In both cases a replica may become available, so wait for one as a new call would.
-	lease, _, err := h.Waker.Acquire(ctx, f, caller, time.Until(deadline))
+	startedAt := time.Now()
+	lease, waitTimes, err := h.Waker.Acquire(ctx, f, caller, deadline.Sub(startedAt))
+	traceWait(ctx, startedAt, waitTimes, err)
 	return lease, err == nil
 }
 
