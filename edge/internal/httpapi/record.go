@@ -24,7 +24,16 @@ func (a *API) endRequest(r *http.Request, info *RequestInfo, responseCompleted b
 		functionName = info.Function.Name()
 	}
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	info.span.End(path, functionName, info.writer.Status, !responseCompleted)
+	info.span.End(path, functionName, info.writer.Status, info.isAborted(responseCompleted))
+}
+
+// isAborted reports whether an incomplete response makes the request a failure. An event stream or an upgraded
+// connection has no end of its own, so it fails only if the function breaks it.
+func (info *RequestInfo) isAborted(responseCompleted bool) bool {
+	if responseCompleted {
+		return false
+	}
+	return !info.ResponseStream.IsStanding || info.ResponseStream.IsBroken
 }
 
 // countRequest updates the request metrics. Like SlimFaas for .NET, it skips monitoring requests and requests
@@ -35,7 +44,7 @@ func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Dur
 	}
 	statusClass := counters.StatusClassOf(info.writer.Status)
 	switch {
-	case !responseCompleted:
+	case info.isAborted(responseCompleted):
 		statusClass = counters.Aborted
 	// The handler wrote a status, so statusClass is already right.
 	case info.writer.Status != 0:
@@ -44,16 +53,17 @@ func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Dur
 	default:
 		statusClass = counters.Successful // net/http answers 200 if a handler writes nothing
 	}
-	a.RequestCounters.Record(info.Family, r.Method, statusClass, duration)
+	latency := info.ResponseStream.MetricLatency(info.ReceivedAt, duration)
+	a.RequestCounters.Record(info.Family, r.Method, statusClass, latency)
 	if info.Function != nil && info.Family == route.Function {
-		info.countCall(statusClass, duration)
+		info.Function.Calls.RecordMetric(counters.Sync, statusClass, latency)
+		info.addToSummary(statusClass, duration)
 		info.recordOutcome(duration, responseCompleted)
 	}
 }
 
-// countCall adds a sync call to its function's counters.
-func (info *RequestInfo) countCall(class counters.StatusClass, duration time.Duration) {
-	info.Function.Calls.RecordMetric(counters.Sync, class, duration)
+// addToSummary adds a sync call to its function's counters for the dashboard and the statistics.
+func (info *RequestInfo) addToSummary(class counters.StatusClass, duration time.Duration) {
 	latency, isLongLived := info.ResponseStream.Latency(info.ReceivedAt, duration)
 	if isLongLived && !info.ResponseAborted { // such a stream normally ends when its caller leaves
 		class = counters.StatusClassOf(cmp.Or(info.writer.Status, http.StatusSwitchingProtocols))

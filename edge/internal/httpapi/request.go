@@ -45,7 +45,8 @@ type RequestInfo struct {
 	// status. ResponseAborted is true if the function did not finish its response, which counts as a failure
 	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
-	// ResponseStream is set if the function's response has no known length.
+	// ResponseStream is set if the function's response has no known length, and for the edge's own event streams and
+	// upgraded connections.
 	ResponseStream counters.Stream
 	// WorkerAuthorization is a worker's Authorization header, before API keys were removed from it.
 	WorkerAuthorization []string

@@ -210,12 +210,25 @@ func (x *exchange) abortResponse(err error) {
 	panic(http.ErrAbortHandler)
 }
 
-// recordTruncation sets ResponseTruncated after relayResponse has failed. That counts as a failure of the function,
-// unless the caller left or the replica is being stopped.
+// recordTruncation calls markTruncated after relayResponse has failed, unless the caller is the cause.
 func (x *exchange) recordTruncation(err error) {
-	if x.ResponseTruncated != nil && errors.Is(err, errResponseTruncated) {
-		callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Disconnected() || x.bodyUnreadable.Load()
-		*x.ResponseTruncated = !callerGone && x.lease.Usable()
+	if !errors.Is(err, errResponseTruncated) {
+		return
+	}
+	callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Disconnected() || x.bodyUnreadable.Load()
+	if !callerGone {
+		x.markTruncated()
+	}
+}
+
+// markTruncated records that the replica's response broke off. That sets ResponseTruncated unless the replica is being
+// stopped, and marks a stream as broken unless the edge has closed it.
+func (x *exchange) markTruncated() {
+	if x.ResponseTruncated != nil {
+		*x.ResponseTruncated = x.lease.Usable()
+	}
+	if x.Stream != nil {
+		x.Stream.IsBroken = !x.connection.Load().MustClose()
 	}
 }
 

@@ -299,11 +299,7 @@ func (s *CallCodec) AppendEnd(b []byte) (_ []byte, output Output, ok bool) {
 
 // MarkTruncated records that the replica has cut the response short. That counts as a failure of the function,
 // unless the replica is being stopped.
-func (s *CallCodec) MarkTruncated() {
-	if x := &s.exchange; x.ResponseTruncated != nil {
-		*x.ResponseTruncated = x.lease.Usable()
-	}
-}
+func (s *CallCodec) MarkTruncated() { s.exchange.markTruncated() }
 
 // EndCall ends the lease of a call whose response has begun.
 func (s *CallCodec) EndCall() { s.exchange.lease.End() }

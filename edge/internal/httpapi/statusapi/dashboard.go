@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // errFirstMessageSent ends the stream for a request with ?once.
@@ -46,7 +47,8 @@ func (d *Dashboard) register(a *httpapi.API) {
 	})
 }
 
-func (d *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *httpapi.RequestInfo) {
+func (d *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	info.ResponseStream = counters.NewStandingStream()
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")

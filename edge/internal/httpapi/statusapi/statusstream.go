@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -105,6 +106,7 @@ func RegisterStream(api *httpapi.API, stream Stream) {
 // streamStates writes an event immediately and then every second, until the caller disconnects or the edge
 // shuts down.
 func (s Stream) streamStates(ctx context.Context, w http.ResponseWriter, info *httpapi.RequestInfo) {
+	info.ResponseStream = counters.NewStandingStream()
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache")

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 type lengthsFunc func(context.Context) (map[string]uint64, error)
@@ -25,6 +26,7 @@ func (f lengthsFunc) Read(ctx context.Context) (map[string]uint64, error) { retu
 func readStateEvents(t *testing.T, peer string, queueLengths lengthsFunc) (fx *apitest.Fixture, events []string) {
 	t.Helper()
 	fx = apitest.NewFixture(t)
+	fx.API.RequestCounters = &counters.Requests{}
 	shutdown := make(chan struct{})
 	streamSlots := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
 	statusapi.RegisterStream(fx.API, statusapi.Stream{
@@ -95,6 +97,21 @@ func TestStatusStreamShowsOnlyStatusListToExternalCallers(t *testing.T) {
 		list := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/status-functions").Body.String()
 		if want := `{"Functions":` + list + `,"Queues":[]}`; events[0] != want {
 			t.Errorf("%s, want %s", events[0], want)
+		}
+	})
+}
+
+func TestLifetimeOfStatusStreamIsNoLatency(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		noQueues := func(context.Context) (map[string]uint64, error) { return map[string]uint64{}, nil }
+		fx, _ := readStateEvents(t, apitest.InternalPeer, noQueues)
+		var streams counters.ClassStats
+		for route := range fx.API.RequestCounters.All {
+			streams.Add(route.Calls.Stats()[counters.Successful])
+		}
+		if got := streams.CumulativeCounts[0]; got != 1 {
+			t.Errorf("streams with a latency of at most 1 ms = %d, want 1", got)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 )
 
@@ -41,6 +42,7 @@ func Register(api *httpapi.API, routes Routes) http.Handler {
 			httpapi.RefuseAccess(w, access.RegisterWorker, access.DenyNoKey)
 			return
 		}
+		info.ResponseStream = counters.NewStandingStream()
 		routes.Hub.Accept(w, r, identity)
 	}
 	if routes.OnPublicListener {

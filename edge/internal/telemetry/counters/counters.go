@@ -141,8 +141,8 @@ func (f *Function) RecordMetric(kind Kind, class StatusClass, duration time.Dura
 	loadOrCreate(&f.byKind[kind]).Record(class, duration)
 }
 
-// RecordSummary records a call only for Summary, in which a stream's lifetime is not latency and a postponed attempt
-// is not a failure.
+// RecordSummary records a call only for Summary, in which the lifetime of any long stream is not latency and a
+// postponed attempt is not a failure.
 func (f *Function) RecordSummary(class StatusClass, latency time.Duration) {
 	f.summary.Record(class, latency)
 }

@@ -25,3 +25,21 @@ func TestLatencyOfStreams(t *testing.T) {
 		}
 	}
 }
+
+func TestMetricLatencyOfStreams(t *testing.T) {
+	t.Parallel()
+	receivedAt := time.Now()
+	headerAt := receivedAt.Add(time.Second)
+	for name, test := range map[string]struct {
+		stream counters.Stream
+		want   time.Duration
+	}{
+		"a download":         {counters.Stream{}, time.Minute},
+		"a chunked download": {counters.Stream{StartedAt: headerAt}, time.Minute},
+		"an event stream":    {counters.Stream{StartedAt: headerAt, IsStanding: true}, time.Second},
+	} {
+		if got := test.stream.MetricLatency(receivedAt, time.Minute); got != test.want {
+			t.Errorf("latency of %s = %v, want %v", name, got, test.want)
+		}
+	}
+}

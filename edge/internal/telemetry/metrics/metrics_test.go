@@ -87,14 +87,15 @@ func (idle) EventCounts() (_, _, _ uint64)      { return }
 func (idle) SkippedCount() uint64               { return 0 }
 func (idle) DelegationCounts() (_, _, _ uint64) { return }
 
-// Four gauges for each of 2,000 sleeping functions would be 8,000 series on every edge.
-func TestSleepingFunctionsExportNoSeries(t *testing.T) {
+// Four gauges for each of 2,000 sleeping functions would be 8,000 more series on every edge.
+func TestSleepingFunctionsExportOnlyTwoSeries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		emptyCollector, largeCollector := newCollector(0), newCollector(2000)
 		baselineSeries := len(gatherSeries(t, emptyCollector))
+		baselineSeries += 2 * 2000
 		if n := len(gatherSeries(t, largeCollector)); n != baselineSeries {
-			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, baselineSeries)
+			t.Errorf("%d series with 2,000 functions that nobody has called, want %d", n, baselineSeries)
 		}
 		f, _ := largeCollector.Functions.Get("f7")
 		endPending := f.Load().BeginPending()
@@ -103,13 +104,43 @@ func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 		seriesWhileAwake := len(gatherSeries(t, largeCollector)) - baselineSeries
 		time.Sleep(time.Hour)
 		seriesWhileAsleep := len(gatherSeries(t, largeCollector)) - baselineSeries
-		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again",
+		t.Logf("%d series before a call; a function that is called adds %d, and %d once it sleeps again",
 			baselineSeries, seriesWhileAwake, seriesWhileAsleep)
 		if seriesWhileAwake > 21 || seriesWhileAsleep > 17 {
-			t.Errorf("one function that was called has %d series, and %d once it sleeps again",
+			t.Errorf("a call adds %d series, and %d once the function sleeps again; want at most 21 and 17",
 				seriesWhileAwake, seriesWhileAsleep)
 		}
 	})
+}
+
+// Prometheus sees no increase in a counter's first value.
+func TestErrorCountersStartAtZero(t *testing.T) {
+	t.Parallel()
+	c := newCollector(2)
+	c.Functions.Apply(&wire.FunctionRecord{Name: "subscriber", Version: &wire.Version{Epoch: 1, Seq: 1}},
+		&function.Specification{SubscribeEvents: []function.Subscription{{}}})
+	f, _ := c.Functions.Get("f1")
+	f.Calls.Record(counters.Sync, counters.ServerError, time.Second)
+	var got []string
+	for _, series := range gatherSeries(t, c) {
+		if rest, ok := strings.CutPrefix(series, "slimfaas_edge_calls_total"); ok {
+			got = append(got, rest)
+		}
+	}
+	want := []string{
+		"{code=2xx,function=f1,kind=sync} 0",
+		"{code=5xx,function=f0,kind=async} 0",
+		"{code=5xx,function=f0,kind=sync} 0",
+		"{code=5xx,function=f1,kind=async} 0",
+		"{code=5xx,function=f1,kind=sync} 1",
+		"{code=5xx,function=subscriber,kind=async} 0",
+		"{code=5xx,function=subscriber,kind=event} 0",
+		"{code=5xx,function=subscriber,kind=sync} 0",
+		"{code=aborted,function=f1,kind=sync} 0",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("call counters = %q, want %q", got, want)
+	}
 }
 
 func TestCallAndRequestSeries(t *testing.T) {
