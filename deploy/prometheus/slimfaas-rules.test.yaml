@@ -115,7 +115,7 @@ tests:
               description: "If no scaler is running, sleeping functions cannot wake either. Start a scaler. To see what a running one is waiting for, run: slimfaas logs scaler"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-  - name: a function does not start
+  - name: a function does not start, under a scaler of an earlier release
     interval: 15s
     input_series:
       - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0+15x20}
@@ -129,6 +129,41 @@ tests:
               summary: "cart has had no ready replica for 2m 30s"
               description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
+  - name: one function crashes, while another starts slowly but within its timeout
+    interval: 15s
+    input_series:
+      - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0+15x20}
+      - {series: 'slimfaas_scaler_function_failed_start_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0+15x20}
+      - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="model"}', values: 0+15x20}
+      - {series: 'slimfaas_scaler_function_failed_start_seconds{namespace="shop", instance="scaler-0", function="model"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: SlimFaasFunctionDoesNotStart, eval_time: 2m, exp_alerts: []}
+      - alertname: SlimFaasFunctionDoesNotStart
+        eval_time: 2m30s
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, instance: scaler-0, function: cart}
+            exp_annotations:
+              summary: "cart has had no ready replica for 2m 30s"
+              description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
+  - name: a start hangs until its timeout of 10 minutes, and the function goes back to sleep
+    interval: 15s
+    input_series:
+      - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0+15x39 stale}
+      - {series: 'slimfaas_scaler_function_failed_start_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0x39 600x19 stale}
+    alert_rule_test:
+      - {alertname: SlimFaasFunctionDoesNotStart, eval_time: 9m45s, exp_alerts: []}
+      - alertname: SlimFaasFunctionDoesNotStart
+        eval_time: 10m15s
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, instance: scaler-0, function: cart}
+            exp_annotations:
+              summary: "cart has had no ready replica for 10m 0s"
+              description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+      - {alertname: SlimFaasFunctionDoesNotStart, eval_time: 15m, exp_alerts: []}
 
   - name: a queue is stalled, which two edges report
     interval: 15s

@@ -64,8 +64,9 @@ groups:
           description: "Cold starts can be late or hang. Check that the queue nodes reach each other on port 6222, and that edges and scalers reach them on port 4222. To see the effects, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
+      # The first series is 0 during a start that is within its timeout. Scalers of earlier releases have only the second.
       - alert: SlimFaasFunctionDoesNotStart
-        expr: slimfaas_scaler_function_unready_seconds > 120
+        expr: (slimfaas_scaler_function_failed_start_seconds or slimfaas_scaler_function_unready_seconds) > 120
         for: 10s
         labels:
           severity: critical

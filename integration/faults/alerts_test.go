@@ -241,9 +241,11 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 				},
 			},
 			harness.Function{Name: "busy", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"HttpTimeout":2}}`}},
+			harness.Function{Name: "slow", Env: map[string]string{"START_DELAY_MS": "3600000"}},
 			harness.Function{
-				Name: "stuck",
-				Env:  map[string]string{"START_DELAY_MS": "3600000"},
+				Name:            "stuck",
+				Env:             map[string]string{"START_DELAY_MS": "3600000"},
+				HealthCheckYAML: "path: /health, startupTimeoutSeconds: 3",
 				Annotations: map[string]string{
 					"SubscribeStream": "orders", "StreamMaxAge": "1s",
 				},
@@ -285,7 +287,8 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	}
 
 	c.Eventually(10*time.Second, "calls that fail, and one that waits", func() error {
-		return errors.Join(sendTraffic(500), call("POST", "/async-function/stuck/", 202))
+		return errors.Join(sendTraffic(500), call("POST", "/async-function/slow/", 202),
+			call("POST", "/async-function/stuck/", 202))
 	})
 	for range 5 {
 		harness.Must(t, call("POST", "/async-function/busy/?status=429", 202))
@@ -294,6 +297,10 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
 	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
 	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")
+	c.Eventually(testkit.Deadline, "a start within its timeout passes the threshold without an alert", func() error {
+		return p.checkHasData(`slimfaas_scaler_function_unready_seconds{function="slow"} > 5 unless on (function) ` +
+			`count_over_time(ALERTS{alertname="SlimFaasFunctionDoesNotStart"}[1h])`)
+	})
 	harness.Must(t, call("POST", "/publish-stream/orders", 202))
 	p.waitForAlert("SlimFaasStreamMessagesExpired stuck", "slimfaas streams ls orders")
 	cron, since := harness.ScheduleDueNow()
@@ -330,6 +337,26 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	p.waitForAlert("SlimFaasNoMajority", "slimfaas cluster")
 	c.Kill("edge-0")
 	p.waitForAlert("SlimFaasSilent", "slimfaas cluster")
+}
+
+func TestErrorRateShowsFirstFailure(t *testing.T) {
+	harness.LimitedParallel(t)
+	harness.RequirePrometheusTool(t, "prometheus")
+	functions := harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: functions})
+	p := startPrometheus(t, c)
+	c.Eventually(time.Minute, "the edge has been scraped with its function", func() error {
+		return p.checkHasData(`slimfaas_edge_functions == 1`)
+	})
+	status, body, err := c.Do(0, http.MethodGet, "/function/shop/?status=500", nil, nil)
+	harness.Must(t, harness.CheckStatus(status, http.StatusInternalServerError, body, err))
+	var errorRate string
+	for query, panel := range requiredQueries(t) {
+		if panel == "Error rate by function" {
+			errorRate = query
+		}
+	}
+	c.Eventually(testkit.Deadline, "the panel shows an error", func() error { return p.checkHasData(errorRate + " > 0") })
 }
 
 func TestDiskAlertsFollowCappedReserve(t *testing.T) {

@@ -36,6 +36,10 @@ var (
 	unreadySecondsDesc = prometheus.NewDesc("slimfaas_scaler_function_unready_seconds",
 		"Time for which the function has needed replicas while none was ready. "+
 			"Absent for functions that are ready or asleep.", functionLabels, nil)
+	failedStartSecondsDesc = prometheus.NewDesc("slimfaas_scaler_function_failed_start_seconds",
+		"Like slimfaas_scaler_function_unready_seconds, but 0 while a start is within its timeout and has not failed. "+
+			"If the function goes back to sleep without having become ready, the last value stays for 5 minutes.",
+		functionLabels, nil)
 
 	triggerLabels    = []string{"function", "metric"}
 	triggerValueDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_value",
@@ -90,7 +94,7 @@ var (
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{currentReplicasDesc, desiredReplicasDesc, readyReplicasDesc,
-		unreadySecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
+		unreadySecondsDesc, failedStartSecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
 		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listRequestsDesc, legacyListRequestsDesc,
 		busOverrunsDesc} {
 		ch <- desc
@@ -117,6 +121,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(readyReplicasDesc, float64(f.Ready), f.Function)
 		if !f.UnreadySince.IsZero() {
 			gauge(unreadySecondsDesc, time.Since(f.UnreadySince).Seconds(), f.Function)
+		}
+		if duration, ok := f.FailedStartDuration(time.Now()); ok {
+			gauge(failedStartSecondsDesc, duration.Seconds(), f.Function)
 		}
 		if f.Scaling != nil {
 			c.collectScaling(f, gauge)

@@ -19,6 +19,8 @@ type startTracker struct {
 	observed    *workload.Function
 	// hasFailedSinceWake keeps a timeout from hiding the crash that led to it.
 	hasFailedSinceWake bool
+	// hasReplicaFailed is like hasFailedSinceWake, but only for a failure that the orchestrator has reported.
+	hasReplicaFailed bool
 	// isRefusing is true if lastFailure is about replicas that are running, and may yet open their port.
 	isRefusing bool
 }
@@ -57,6 +59,7 @@ func (s *startTracker) observe(now time.Time, f *workload.Function) {
 	}
 	if f.DesiredReplicas == 0 {
 		s.hasFailedSinceWake = false
+		s.hasReplicaFailed = false
 		return
 	}
 	for i := range f.Replicas {
@@ -69,6 +72,7 @@ func (s *startTracker) observe(now time.Time, f *workload.Function) {
 		isLoneExit := before.WasReady && r.CrashCount == 1
 		if before.Cause != r.Cause && !isLoneExit {
 			s.record(now, r.Cause, cmp.Or(r.Failure, r.NotReadyReason))
+			s.hasReplicaFailed = true
 		}
 	}
 	if f.ReplicaCreateError != "" && f.ReadyReplicas() == 0 && !s.hasFailedSinceWake {

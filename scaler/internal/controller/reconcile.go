@@ -34,6 +34,7 @@ type functionState struct {
 	operatorTimeout  *operatorTimeout // of the latest restart or pause, or nil
 	cuts             cutHistory
 	starts           startTracker
+	abandonedStart   abandonedStart
 
 	scaleRequests
 
@@ -65,6 +66,9 @@ type FunctionMetrics struct {
 	// limited the function.
 	Scaling          *scale.Decision
 	TimeAtReplicaMax time.Duration
+
+	startAllowance time.Duration
+	abandonedStart abandonedStart
 }
 
 // reconcile makes one pass over all functions and acts on the decisions. It returns the latest time for the
@@ -127,6 +131,8 @@ func (t *leaderTerm) reconcile(
 			UnreadySince:     input.UnreadySince,
 			Scaling:          st.decision.Scaling,
 			TimeAtReplicaMax: st.updateTimeAtReplicaMax(now),
+			startAllowance:   st.startAllowance(fn),
+			abandonedStart:   st.abandonedStart,
 		})
 	}
 	t.requestScaleUps(ctx)
@@ -161,6 +167,7 @@ func (t *leaderTerm) recordDecision(now time.Time, f *workload.Function, st *fun
 	}
 	st.restart = d.Restart
 	st.trackStarts(now, f)
+	st.trackAbandonedStart(now)
 	t.logIdleHold(f, st)
 }
 

@@ -78,7 +78,6 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 		in.StopError = st.stopErr.Error()
 	}
 	in.KubectlTarget = strings.ToLower(f.Kind) + "/" + strings.TrimSuffix(f.Name, "."+f.Namespace) + " -n " + f.Namespace
-	startTimeout := decide.DefaultStartTimeout
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		in.Replicas = append(in.Replicas, restart.Replica{
@@ -92,12 +91,21 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 			CrashCount:    r.CrashCount,
 			FailsToStart:  r.FailsToStart,
 		})
-		if health := cmp.Or(f.Spec.Health, r.ReadinessProbe); health != nil {
-			startTimeout = max(startTimeout, health.StartupTimeout)
+	}
+	in.StartTimeout = startTimeout(f)
+	return in
+}
+
+// startTimeout returns how long a new replica may take to become ready. The local supervisor enforces a shorter
+// startupTimeoutSeconds itself, and reports the replica as failed.
+func startTimeout(f *workload.Function) time.Duration {
+	timeout := decide.DefaultStartTimeout
+	for i := range f.Replicas {
+		if health := cmp.Or(f.Spec.Health, f.Replicas[i].ReadinessProbe); health != nil {
+			timeout = max(timeout, health.StartupTimeout)
 		}
 	}
-	in.StartTimeout = cmp.Or(f.StartTimeout, startTimeout)
-	return in
+	return cmp.Or(f.StartTimeout, timeout)
 }
 
 func explainRestart(r *restart.Restart) *procstatus.Restart {
