@@ -314,7 +314,7 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 	}
 	c.leader.markFailed(url)
 	c.options.Log.Debug("batch submission failed",
-		"node", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
+		"url", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
 	return batchOutcome{maybeDelivered: connected.Load(), err: err}
 }
 

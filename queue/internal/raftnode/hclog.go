@@ -43,7 +43,7 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 	case hclog.Error:
 		slogLevel = slog.LevelError
 	}
-	args = append([]any{"from", "raft"}, args...)
+	args = append([]any{"from", "raft"}, renameTakenKeys(args)...)
 	if slogLevel == slog.LevelDebug || slices.ContainsFunc(args, isAwaitingAdmission) || needsSnapshot(message, args) {
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
@@ -56,6 +56,19 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		}
 		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // the library's message
 	})
+}
+
+// renameTakenKeys returns a copy of the library's keys and values, with a prefix on the keys that every line already
+// has. A parser keeps only one value of a key.
+func renameTakenKeys(args []any) []any {
+	args = slices.Clone(args)
+	for i := 0; i < len(args); i += 2 {
+		switch key, _ := args[i].(string); key {
+		case slog.TimeKey, slog.LevelKey, slog.MessageKey, "from":
+			args[i] = "raft_" + key
+		}
+	}
+	return args
 }
 
 // needsSnapshot reports whether a line only says that the leader has deleted an entry that a follower lacks. The leader

@@ -53,3 +53,14 @@ func TestFirstStartLogsNoError(t *testing.T) {
 		}
 	})
 }
+
+func TestRaftLogKeysDoNotRepeatOurs(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	log := newRaftLogger(slog.New(slog.NewJSONHandler(&out, nil)))
+	log.Warn("failed to contact", "server-id", "time", "time", 5, "from", "queue-1")
+	_, got, _ := strings.Cut(out.String(), `"msg":"failed to contact",`)
+	if want := `"from":"raft","server-id":"time","raft_time":5,"raft_from":"queue-1"}` + "\n"; got != want {
+		t.Errorf("keys after the message = %q, want %q", got, want)
+	}
+}

@@ -227,7 +227,7 @@ func (d *Disk) logLevelChange(now time.Time) {
 		return
 	}
 	d.log.Warn("disk usage level changed",
-		"level", d.level.String(), "was", d.loggedLevel.String(), "used_percent", int(d.space.UsedPercent),
+		"disk_level", d.level.String(), "was", d.loggedLevel.String(), "used_percent", int(d.space.UsedPercent),
 		"free_bytes", d.space.FreeBytes, "bytes_to_free", d.statusLocked().ShortfallBytes, "dir", d.dir)
 	d.loggedLevel = d.level
 	d.loggedAt[d.level] = now

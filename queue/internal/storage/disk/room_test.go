@@ -85,7 +85,7 @@ func TestFlappingLevelIsLoggedOnceAMinuteAndEndsOnTheTruth(t *testing.T) {
 		if len(lines) != 3 {
 			t.Fatalf("log has %d lines, want 3:\n%s", len(lines), log.String())
 		}
-		if want := "level=refusing"; !strings.Contains(lines[2], want) {
+		if want := " disk_level=refusing"; !strings.Contains(lines[2], want) {
 			t.Errorf("last line = %q, want it to contain %q", lines[2], want)
 		}
 	})
