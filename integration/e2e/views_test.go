@@ -224,7 +224,12 @@ func testStreamIsNotLatency(t *testing.T, c *cluster.Cluster, _ harness.CLI) {
 	if 2*total.CallMs > 1000*untilHeaders.Seconds() || total.Errors > 0 {
 		t.Errorf("two streams whose headers took %v are counted as %+v", untilHeaders, total)
 	}
-	expectMetricLine(t, c, `slimfaas_edge_call_seconds_sum{function="ticker",kind="sync"} [1-9]`)
+	expectMetricLine(t, c, `slimfaas_edge_calls_total{code="2xx",function="ticker",kind="sync"} 2\n`)
+	const latencySum = `slimfaas_edge_call_seconds_sum{function="ticker",kind="sync"}`
+	got := harness.MetricAt(fmt.Sprint("127.0.0.1:", c.Ports()["edge-0"]["admin"]), latencySum)
+	if got <= 0 || got > untilHeaders.Seconds() {
+		t.Errorf("%s = %v, want more than 0 and at most the %v until the headers", latencySum, got, untilHeaders)
+	}
 }
 
 func testPostponedBacklog(t *testing.T, c *cluster.Cluster, cli harness.CLI) {
