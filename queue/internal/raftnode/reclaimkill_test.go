@@ -72,17 +72,24 @@ func reclaimUntilKilled(encodedPlan string) error {
 	for !n.IsServingAsLeader() {
 		notify.Sleep(ctx, time.Millisecond)
 	}
-	var accepts, cancels []raftcmd.Command
+	propose := func(commands []raftcmd.Command) (err error) {
+		for range 20 { // a proposal can time out on a busy machine, and these are safe to apply twice
+			if _, _, err = n.Propose(ctx, commands); !isUnknownOrNotSubmitted(err) {
+				break
+			}
+		}
+		return err
+	}
+	var cancels []raftcmd.Command
 	for call := (plan.Round - 2) * backlogCalls; call < (plan.Round+1)*backlogCalls; call++ {
 		if call/backlogCalls == plan.Round {
-			accepts = append(accepts, acceptCallCommands(call, backlogPayload(call))...)
+			if err := propose(acceptCallCommands(call, backlogPayload(call))); err != nil {
+				return err
+			}
 		}
 		if call/backlogCalls == plan.Round-2 || !plan.survives(call) {
 			cancels = append(cancels, raftcmd.Cancel{ID: callID(call)})
 		}
-	}
-	if _, _, err := n.Propose(ctx, accepts); err != nil {
-		return err
 	}
 	step := n.makeRoomForSnapshot
 	if plan.Step == stepRelease {
@@ -91,7 +98,7 @@ func reclaimUntilKilled(encodedPlan string) error {
 		}
 		step = func() error { return n.store.ReleaseFreePages(0, plan.Round%2 == 0) }
 	}
-	if _, _, err := n.Propose(ctx, cancels); err != nil {
+	if err := propose(cancels); err != nil {
 		return err
 	}
 	if err := n.store.Flush(n.store.AppliedIndex()); err != nil {
