@@ -258,7 +258,7 @@ headers:
   SlimFaas-Detail: The rule that an invalid ID violates.
   SlimFaas-Duplicate: "`true` if the request repeated an `Idempotency-Key`, so that nothing new was stored."
   SlimFaas-Element-Id: The ID of the async call or job run.
-  SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, which older releases ignore."
+  SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, and absent if it did not."
   SlimFaas-Ordering-Key: Repeats the request's ordering key, to confirm that it applies.
   SlimFaas-Retention: With `state=Finished`, for how many seconds the queue keeps a finished call.
   Warning: Names a part of the request that was ignored, such as an unknown JSON field.
