@@ -17,11 +17,23 @@ export function sitePath(file) {
   return file.startsWith("docs/") ? file.slice("docs".length) : `/development/${file.toLowerCase()}`;
 }
 
-// sections holds the headings of the manual's index, each with the pages that it lists.
-export const sections = read("docs/README.md").split("\n## ").slice(1).map((section) => ({
-  title: section.split("\n")[0],
-  pages: [...section.matchAll(/^- \[(.+?)\]\((.+?)\)/gm)].map(([, title, link]) => ({
-    title,
-    file: path.join("docs", link),
-  })),
-}));
+// sections holds the manual's index: a title, pages and subsections for each of its headings.
+export const sections = parseSection(read("docs/README.md"), "##").sections;
+
+// parseSection reads a heading's title and text. marker begins the headings one level below it.
+function parseSection(markdown, marker) {
+  const [text, ...subsections] = markdown.split(`\n${marker} `);
+  return {
+    title: text.split("\n")[0],
+    pages: [...text.matchAll(/^- \[(.+?)\]\((.+?)\)/gm)].map(([, title, link]) => ({
+      title,
+      file: path.join("docs", link),
+    })),
+    sections: subsections.map((subsection) => parseSection(subsection, `${marker}#`)),
+  };
+}
+
+// listPages returns the files of a section and of its subsections.
+export function listPages(section) {
+  return [...section.pages.map((page) => page.file), ...section.sections.flatMap(listPages)];
+}

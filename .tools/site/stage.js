@@ -3,10 +3,10 @@
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { read, repository, root, sections, sitePath } from "./layout.js";
+import { listPages, read, repository, root, sections, sitePath } from "./layout.js";
 
 const pagesDir = path.join(root, ".tools/site/pages");
-const pages = ["README.md", "docs/README.md", ...sections.flatMap((s) => s.pages.map((page) => page.file))];
+const pages = ["README.md", "docs/README.md", ...sections.flatMap(listPages)];
 const unsearchable = "---\nsearch: false\n---\n\n";
 
 function write(file, content) {

@@ -13,6 +13,20 @@ function labelCells(tokens) {
   });
 }
 
+// A newcomer does not need these sections. VitePress opens a collapsed group while one of its pages is shown.
+const collapsedSections = ["Exact rules", "Development"];
+
+function sidebarGroup(section) {
+  return {
+    text: section.title,
+    collapsed: collapsedSections.includes(section.title),
+    items: [
+      ...section.pages.map((page) => ({ text: page.title, link: sitePath(page.file) })),
+      ...section.sections.map(sidebarGroup),
+    ],
+  };
+}
+
 export default {
   title: "SlimFaas",
   description: "A reverse proxy that scales idle services to zero",
@@ -53,11 +67,7 @@ export default {
       { text: "OpenAPI", link: "/reference/openapi" },
       { text: "Source", link: repository },
     ],
-    sidebar: sections.map(({ title, pages }) => ({
-      text: title,
-      collapsed: title === "Development",
-      items: pages.map((page) => ({ text: page.title, link: sitePath(page.file) })),
-    })),
+    sidebar: sections.map(sidebarGroup),
     outline: [2, 3],
     search,
   },
