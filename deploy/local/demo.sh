@@ -11,7 +11,7 @@ print_commands() {
   async_call="curl -si -X POST $url/async-function/fibonacci1/fibonacci/30 | grep -Eom1 '[0-9a-f-]{36}' | xargs -I{} curl -s '$url/async-calls/{}?wait=60s'"
   cat <<EOF
 
-Paste these commands into another terminal.
+The demo runs $edges, three queue nodes and two scalers. Paste these commands into another terminal.
 
 # A sync call. SlimFaas holds it for the 3 s in which the function starts, as Server-Timing shows.
 curl -i $url/function/slow-start/hello/world
@@ -28,6 +28,16 @@ curl -i -H 'Host: example.com' $url/function/fibonacci4/hello/world
 # A job runs a command. The rest of the line waits for its output.
 curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibonacci | cut -d '"' -f 4 | xargs -I{} curl -s '$url/job/fibonacci/{}?wait=60s'
 
+# The cluster: its edges, its queue nodes, and which queue node and which scaler lead.
+$slimfaas cluster
+
+EOF
+  [[ $edges == 'one edge' ]] || cat <<EOF
+# The second edge serves the same functions on its own port.
+curl -i ${url%:*}:$second_edge_port/function/fibonacci3/hello/world
+
+EOF
+  cat <<EOF
 # Kill the queue's leader. The other two nodes elect a new one, and the next async call succeeds.
 kill -9 \$(cut -d ' ' -f 1 $(printf %q "$state")/pids/\$($slimfaas cluster | awk '/^queue leader/ {print \$3}').pid) && $async_call
 
@@ -51,8 +61,10 @@ copy_output() {
 # `slimfaas up` takes this port if it starts while the first one is in use.
 second_edge_port=30022
 if (: <>/dev/tcp/127.0.0.1/$second_edge_port) 2>/dev/null; then
+  edges='one edge'
   echo "port $second_edge_port is in use, so the demo runs one edge instead of two"
 else
+  edges='two edges'
   set -- "$1" -f=deploy/local/two-edges.yaml "${@:2}"
 fi
 

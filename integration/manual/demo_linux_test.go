@@ -19,6 +19,8 @@ var demoCommands = []struct {
 	{"An event", []string{`"fibonacci3"[^}]*"Status":204`, `"fibonacci4"[^}]*"Status":204`}},
 	{"A private function", []string{`^HTTP/1.1 404`}},
 	{"A job", []string{`"State":"Succeeded"`, `fibonacci 30 is 832040`}},
+	{"The cluster", []string{`queue leader +queue-\d`, `scaler leader +scaler-[01]`, `edges .*edge-0`, `edges .*edge-1`}},
+	{"The second edge", []string{`^HTTP/1.1 200`, `Hello world`}},
 	{"Kill the queue's leader", []string{`"Function":"fibonacci1","State":"Succeeded"`}},
 	{"The dashboard", []string{`^http://127.0.0.1:30031/\n`}},
 }
@@ -67,7 +69,13 @@ func TestDemoStartsBesideUpOnItsSecondPort(t *testing.T) {
 	s.saveFile(t, "slimfaas.local.yaml",
 		"schemaVersion: 1\ncluster: {nodes: 1, entrypointPort: 30022}\nfunctions: {shop: {command: slimfaas files .}}\n")
 	s.check(t, "slimfaas up", command{text: "slimfaas up -d"}, false)
-	startDemo(t, s)
+	output := startDemo(t, s)
+	if want := "The demo runs one edge,"; !strings.Contains(output, want) {
+		t.Errorf("make run printed %q, want it to contain %q", output, want)
+	}
+	if strings.Contains(output, ":30022/") {
+		t.Errorf("make run printed %q, want no command for port 30022, which is another stack's", output)
+	}
 	for url, want := range map[string]string{
 		"http://127.0.0.1:30021/function/fibonacci3/hello/world": "Hello world",
 		"http://127.0.0.1:30022/function/shop/":                  "shop",
@@ -82,6 +90,9 @@ func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 	s := startShell(t)
 	waitFor := func(text, want string) { s.check(t, "make run", command{text: text, want: want}, true) }
 	output := startDemo(t, s)
+	if want := "The demo runs two edges, three queue nodes and two scalers."; !strings.Contains(output, want) {
+		t.Errorf("make run printed %q, want it to contain %q", output, want)
+	}
 	printed := regexp.MustCompile(`(?m)^# (.*)\n(.*)`).FindAllStringSubmatch(output, -1)
 	if len(printed) != len(demoCommands) {
 		t.Fatalf("make run printed %d commands, want %d:\n%s", len(printed), len(demoCommands), output)
