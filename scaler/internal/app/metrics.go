@@ -38,7 +38,7 @@ var (
 			"Absent for functions that are ready or asleep.", functionLabels, nil)
 	failedStartSecondsDesc = prometheus.NewDesc("slimfaas_scaler_function_failed_start_seconds",
 		"Like slimfaas_scaler_function_unready_seconds, but 0 while a start is within its timeout and has not failed. "+
-			"If the function goes back to sleep without having become ready, the last value stays for 5 minutes.",
+			"If a start times out and the function goes back to sleep, the last value stays for 5 minutes.",
 		functionLabels, nil)
 
 	triggerLabels    = []string{"function", "metric"}

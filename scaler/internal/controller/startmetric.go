@@ -55,14 +55,17 @@ func (st *functionState) startAllowance(f *workload.Function) (allowance time.Du
 	return allowance
 }
 
-// trackAbandonedStart notes when a decision gives up on a start, and forgets that once a replica is ready.
+// trackAbandonedStart notes when the scaler gives up on a start. It forgets that once a replica is ready, or an operator
+// pauses the function or puts it to sleep.
 func (st *functionState) trackAbandonedStart(now time.Time) {
 	in, d := st.decisionInput, &st.decision
+	// If dependents need not wait for the function, its idle timeout ends a start without regard to the start timeout.
+	isCutShort := d.Kind == decide.IdleScaleDown && len(in.ReadyFor) > 0
 	switch {
-	case in.ReadyReplicas > 0 || in.ExitedSuccessfully:
+	case in.ReadyReplicas > 0 || in.ExitedSuccessfully || d.IsForcedToSleep:
 		st.abandonedStart = abandonedStart{}
 	case in.UnreadySince.IsZero() || d.Replicas > 0:
-	case d.Kind == decide.IdleScaleDown || d.HasStartTimedOut:
+	case d.HasStartTimedOut || isCutShort:
 		st.abandonedStart = abandonedStart{at: now, unreadyFor: now.Sub(in.UnreadySince)}
 	}
 }

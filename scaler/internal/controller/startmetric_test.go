@@ -48,6 +48,9 @@ func TestFailedStartMetric(t *testing.T) {
 	starting := become(orchestrator.Starting, function.CausePortClosed)
 	crashed := become(orchestrator.Pending, function.CauseCrashed)
 	unschedulable := become(orchestrator.Pending, function.CauseUnschedulable)
+	pause := func(fx *fixture) { fx.restartOrPause("pause", nil) }
+	fourIdleMinutes := map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "240"}
+	tenIdleMinutes := map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"}
 	staysAwake := map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "3600"}
 	longCalls := map[string]string{
 		"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "3600",
@@ -78,8 +81,20 @@ func TestFailedStartMetric(t *testing.T) {
 		{name: "an operator ends a slow start", steps: steps{
 			5 * minute: func(fx *fixture) { fx.setOverride("f", 0, minute) },
 		}},
+		{name: "a pause ends a slow start within HttpTimeout", annotations: longCalls, steps: steps{12 * minute: pause}},
+		{name: "the idle timeout ends the slow start of a replacement", annotations: tenIdleMinutes, steps: steps{
+			0: ready, 7 * minute: starting,
+		}},
+		{name: "a hang that is paused", annotations: staysAwake, wantFrom: 10 * minute, wantUntil: 12 * minute,
+			steps: steps{12 * minute: pause}},
+		{name: "a hang that is put to sleep", annotations: staysAwake, wantFrom: 10 * minute, wantUntil: 12 * minute,
+			steps: steps{12 * minute: (*fixture).putToSleep}},
+		{name: "a pause after a hang that ended in a sleep", wantFrom: 10 * minute, wantUntil: 12 * minute,
+			steps: steps{12 * minute: pause}},
 		{name: "a hang", annotations: staysAwake, wantFrom: 10 * minute, wantUntil: forGood},
 		{name: "a hang that ends in a sleep", wantFrom: 10 * minute, wantUntil: 15 * minute},
+		{name: "a hang that no dependent awaits", annotations: fourIdleMinutes, wantFrom: 4 * minute, wantUntil: 9 * minute,
+			steps: steps{0: edit(func(w *orchestrator.Workload) { w.ReadyFor = []string{"*"} })}},
 		{name: "a hang, and then a good start", wantFrom: 10 * minute, wantUntil: 12 * minute, steps: steps{
 			11 * minute: (*fixture).requestReplica, 12 * minute: ready,
 		}},
