@@ -44,5 +44,5 @@ func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status int, bo
 func (a *API) ContinueAdmittedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo, h Handler) {
 	maps.Copy(w.Header(), info.writer.Header())
 	info.writer.ResponseWriter = w
-	a.runHandler(r, info, h)
+	a.runHandler(info.span.Attach(r), info, h) // the server has given r a new context
 }

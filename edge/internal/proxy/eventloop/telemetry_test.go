@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"strings"
 	"testing"
@@ -211,5 +212,30 @@ func TestFailedWaitHasSpan(t *testing.T) { // not parallel: sets the environment
 				}
 			})
 		}
+	}
+}
+
+// A replica that has crashed refuses connections before the function table says so.
+func TestWaitAfterRefusedConnectionHasSpan(t *testing.T) { // not parallel: sets the environment
+	for _, path := range []string{"net/http", "fast path", "event loop"} {
+		t.Run(path, func(t *testing.T) {
+			e, client, spans := startTracedEdge(t, path, startScriptedReplica(t, nil))
+			crashed := proto.CloneOf(e.Record)
+			closedPort := netip.MustParseAddrPort(testkit.FreeAddresses(t, 1)[0]).Port()
+			crashed.Replicas[0].Ports = []uint32{uint32(closedPort)}
+			e.Functions.Apply(crashed, &function.Specification{})
+			f, _ := e.Functions.Get("app")
+			client.send(strings.TrimSuffix(rawGET("/x"), "\r\n") + sampledTrace + "\r\n")
+			testkit.Eventually(t, testkit.Deadline, "the replica refuses the call", f.MayBeRestarting)
+
+			gone := proto.CloneOf(crashed)
+			gone.Replicas = nil
+			e.Functions.Apply(gone, &function.Specification{})
+			testkit.Eventually(t, testkit.Deadline, "the call waits", func() bool { return f.Load().Pending() == 1 })
+			_ = client.Close()
+			if got := nextSpan(t, spans).GetName(); got != "wait" {
+				t.Errorf("name of the first span = %q, want %q", got, "wait")
+			}
+		})
 	}
 }

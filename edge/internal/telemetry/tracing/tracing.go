@@ -143,6 +143,14 @@ func (t *Tracer) StartRequest(r *http.Request) (*http.Request, RequestSpan) {
 	return r.WithContext(ctx), RequestSpan{span}
 }
 
+// Attach returns r with the span in its context, for a request whose context has been replaced.
+func (s RequestSpan) Attach(r *http.Request) *http.Request {
+	if s.span == nil {
+		return r
+	}
+	return r.WithContext(trace.ContextWithSpan(r.Context(), s.span))
+}
+
 // End ends the span. function is empty if the request matched none, status is 0 if no response was sent, and
 // aborted means that the request failed because its response was cut short.
 func (s RequestSpan) End(path, function string, status int, aborted bool) {
