@@ -345,17 +345,22 @@ func TestErrorRateShowsFirstFailure(t *testing.T) {
 	functions := harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"})
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: functions})
 	p := startPrometheus(t, c)
-	c.Eventually(time.Minute, "the edge has been scraped with its function", func() error {
-		return p.checkHasData(`slimfaas_edge_functions == 1`)
+	c.Eventually(time.Minute, "the function's counters have a rate", func() error {
+		return p.checkHasData(`rate(slimfaas_edge_calls_total[20s])`)
 	})
-	status, body, err := c.Do(0, http.MethodGet, "/function/shop/?status=500", nil, nil)
-	harness.Must(t, harness.CheckStatus(status, http.StatusInternalServerError, body, err))
 	var errorRate string
 	for query, panel := range requiredQueries(t) {
 		if panel == "Error rate by function" {
 			errorRate = query
 		}
 	}
+	lines, err := p.query(errorRate)
+	harness.Must(t, err)
+	if len(lines) != 0 {
+		t.Errorf("lines of the panel before any error = %v, want none", lines)
+	}
+	status, body, err := c.Do(0, http.MethodGet, "/function/shop/?status=500", nil, nil)
+	harness.Must(t, harness.CheckStatus(status, http.StatusInternalServerError, body, err))
 	c.Eventually(testkit.Deadline, "the panel shows an error", func() error { return p.checkHasData(errorRate + " > 0") })
 }
 
