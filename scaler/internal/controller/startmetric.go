@@ -55,8 +55,8 @@ func (st *functionState) startAllowance(f *workload.Function) (allowance time.Du
 	return allowance
 }
 
-// trackAbandonedStart notes when the scaler gives up on a start. It forgets that once a replica is ready, or an operator
-// pauses the function or puts it to sleep.
+// trackAbandonedStart notes when the scaler gives up on a start. It forgets that once a replica is ready, or an
+// operator pauses the function or puts it to sleep.
 func (st *functionState) trackAbandonedStart(now time.Time) {
 	in, d := st.decisionInput, &st.decision
 	// If dependents need not wait for the function, its idle timeout ends a start without regard to the start timeout.

@@ -122,7 +122,8 @@ func TestMetricsAndSpansOfStreams(t *testing.T) { // not parallel: sets the envi
 			_ = replica.Close()
 		}, counters.Aborted, false},
 		{"drain ends an event stream", "", ok + events, drainCloses, counters.Successful, false},
-		{"drain cuts an event stream", "", ok + "Content-Encoding: br\r\n" + events, drainCloses, counters.Successful, false},
+		{"drain cuts an event stream", "", ok + "Content-Encoding: br\r\n" + events, drainCloses,
+			counters.Successful, false},
 		{"caller leaves a WebSocket", upgrade, "HTTP/1.1 101 Switching Protocols\r\n" + upgrade + "\r\n",
 			func(_ *testEdge, caller, replica net.Conn) { _, _ = caller.Close(), replica.Close() },
 			counters.Informational, false},
