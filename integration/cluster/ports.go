@@ -8,11 +8,12 @@ import (
 	"testing"
 )
 
-// Tests use ports below the range from which the local supervisor (bin/local) picks ports for its processes.
-// Otherwise the supervisor could take a port that a test has reserved but is not listening on yet.
 const (
-	lowestPort          = 11000
-	firstSupervisorPort = 20700
+	lowestPort = 11000
+	// From this port up, others listen without a reservation, and could take a port that a test has reserved but is
+	// not listening on: the unit tests of the deploy module use fixed ports up to 19999, and the local supervisor
+	// (bin/local) picks its processes' ports from 20700.
+	firstUnreservedPort = 19000
 	// The kernel picks the ports of outgoing connections above this one.
 	firstEphemeralPort = 32000
 )
@@ -29,9 +30,9 @@ func ReservePortRange(t testing.TB, count int) int {
 	t.Helper()
 	portsMu.Lock()
 	defer portsMu.Unlock()
-	minPort, portLimit := lowestPort, firstSupervisorPort
+	minPort, portLimit := lowestPort, firstUnreservedPort
 	if count > (portLimit-lowestPort)/2 {
-		// A test that needs this many ports runs alone, so it may use the supervisor's range too. The lowest
+		// A test that needs this many ports runs alone, so it may use the higher ports too. The lowest
 		// 500 ports are left for the smaller range that the same test reserves for its proxies (edges).
 		minPort = lowestPort + 500
 		portLimit = firstEphemeralPort

@@ -13,3 +13,11 @@ func TestReservedPortsAreNotReservedAgain(t *testing.T) {
 		t.Errorf("cannot listen on the reserved port %d", first)
 	}
 }
+
+func TestReservedPortsAvoidThoseOfUnitTests(t *testing.T) {
+	const count, firstPortOfUnitTests = 10, 19000
+	nextCandidatePort = firstPortOfUnitTests - count/2
+	if first := ReservePortRange(t, count); first+count > firstPortOfUnitTests {
+		t.Errorf("%d ports are reserved from %d, where the supervisor's unit tests listen", count, first)
+	}
+}
