@@ -39,7 +39,10 @@ func TestContainerFirstSeenRunningIsClonedOnlyIfThatIsSafe(t *testing.T) {
 			app.Config.Labels[function.AnnotationReplicasAtStart] = "2"
 			c.edit(app)
 			d := newInertDriver(t)
-			observe(d, app)
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.hasSynced = true
+			d.applyInspection(app.ID, newContainerInfo(app, nil, []string{"proxy"}), true, nil)
 			if got := d.workloadByContainer[app.ID].planner.DesiredReplicas(); got != c.want {
 				t.Errorf("desired replicas = %d, want %d", got, c.want)
 			}

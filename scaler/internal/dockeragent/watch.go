@@ -335,10 +335,6 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	if !d.hasSynced {
 		return
 	}
-	if primary := w.primaryContainer(); primary != nil {
-		// A container may already be running at its first inspection, which comes before its first reconcile.
-		w.planner.UnclonableReason = primary.unclonableReason()
-	}
 	if !info.state.IsClone {
 		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
 			old == nil || old.state.StartedAt.IsZero())

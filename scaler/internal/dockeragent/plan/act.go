@@ -21,6 +21,7 @@ const (
 // again, or zero if there is none. Each action counts as in progress until it is passed to
 // RecordActionResult.
 func (f *Function) BeginActions(now time.Time) (actions []Action, nextCallAt time.Time) {
+	f.cancelForbiddenClones()
 	f.replaceStaleClones()
 	for _, ctr := range f.originals() {
 		// A tool is recreating this container and is about to remove it, which would fail if it were
@@ -83,6 +84,15 @@ func laterTime(a, b time.Time) time.Time {
 		return b
 	}
 	return a
+}
+
+// cancelForbiddenClones cancels the pending clones of a function that cannot have any. That may become known only
+// after it was scaled: its container is inspected late, or is recreated with a volume.
+func (f *Function) cancelForbiddenClones() {
+	if f.UnclonableReason != "" && len(f.pendingClones) > 0 {
+		clear(f.pendingClones)
+		f.isScaleCapped = true
+	}
 }
 
 // replaceStaleClones schedules the replacement of clones (copies of the user's container) whose settings are

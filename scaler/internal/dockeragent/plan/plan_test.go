@@ -441,6 +441,17 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 	}
 }
 
+// The reason can follow the scaling: the container is inspected late, or is recreated with a volume.
+func TestPendingCloneOfUnclonableFunctionIsNotCreated(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t).createAndStartByUser("a").scale(3)
+	sim.function.UnclonableReason = "it writes to a volume"
+	sim.advance(time.Hour).expectReplicasAndActions(1)
+	if r := sim.function.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable {
+		t.Errorf("Replicas() = %+v, want 2, the second Uncreatable", r)
+	}
+}
+
 func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").scale(0).advance(0).expectReplicasAndActions(0, "stop a").scale(1)
