@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -132,13 +133,16 @@ spec: {controllerName: traefik.io/gateway-controller}
 	}
 }
 
+// freePort returns a port below the ephemeral range, where an outgoing connection could take it before Traefik listens.
 func freePort(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", ":0")
-	if err != nil {
-		t.Fatal(err)
+	for number := 9500; number < 9600; number++ {
+		port := strconv.Itoa(number)
+		if l, err := net.Listen("tcp", ":"+port); err == nil {
+			_ = l.Close()
+			return port
+		}
 	}
-	defer l.Close()
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	return port
+	t.Fatal("no port from 9500 to 9599 is free")
+	return ""
 }
