@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// volumeCount is the number of PersistentVolumes available to tests.
-const volumeCount = 40
+// volumeCount is the number of PersistentVolumes available to tests. None is used twice, so it must exceed the number
+// of claims that all tests of a suite make together.
+const volumeCount = 100
 
 // createStorage creates a default StorageClass and a pool of PersistentVolumes. They have the type "local"
 // rather than "hostPath", because Kubernetes does not apply a pod's fsGroup to hostPath volumes, and the
