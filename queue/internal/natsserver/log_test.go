@@ -37,6 +37,7 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	t.Cleanup(s.Stop)
 	_, address, _ := strings.Cut(s.URL(), "://")
 	noClientCert := &tls.Config{InsecureSkipVerify: true}
+	start := time.Now()
 	for range connections {
 		c, err := (&tls.Dialer{Config: noClientCert}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
@@ -69,7 +70,8 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 		}
 		return failureCount >= connections
 	})
-	if lineCount > connections/4 {
-		t.Errorf("%d lines about %d connections", lineCount, connections)
+	// The limit is one line a second, and on a busy machine the handshakes take half a minute.
+	if elapsed := time.Since(start); lineCount > max(connections/4, 2+int(elapsed/time.Second)) {
+		t.Errorf("%d lines about %d connections in %v", lineCount, connections, elapsed)
 	}
 }
