@@ -99,8 +99,11 @@ func stopPool(t *testing.T, spec Spec) string {
 		}
 	}
 	if spec.Argv[0] == "go" { // with an empty cache, compiling can outlast the wait below
-		if out, err := exec.CommandContext(t.Context(), "go", "build", "runtime", "syscall").CombinedOutput(); err != nil {
-			t.Fatalf("go build: %v\n%s", err, out)
+		// os/exec cannot wait for a child here, because testManager may reap it first.
+		build := startCommand(t, "build", "go", "build", "runtime", "syscall")
+		<-build.Done()
+		if build.Failed() {
+			t.Fatalf("go build: %s\n%s", build.ExitDescription(), build.WaitOutputTail())
 		}
 	}
 	p := startSpec(t, spec)
