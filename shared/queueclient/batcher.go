@@ -358,6 +358,8 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome, took
 		case result == nil || code == wire.Code_CODE_UNKNOWN:
 			pending.outcomeUnknown = true
 			retryOps = append(retryOps, pending)
+		case pending.outcomeUnknown && code == wire.Code_CODE_NOT_FOUND:
+			b.finish(pending, nil, fmt.Errorf("%w: %s", ErrNotFoundOnRetry, result.GetDetail()))
 		case pending.outcomeUnknown: // rejected now, but an earlier attempt may have been applied
 			b.finish(pending, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrOutcomeUnknown, code, result.GetDetail()))
 		default:

@@ -31,6 +31,9 @@ var (
 	ErrLeaderTooOld = fmt.Errorf("the queue's leader runs an older release: %w", ErrNotApplied)
 	// ErrOutcomeUnknown means that the operation may have been applied, or may still be.
 	ErrOutcomeUnknown = errors.New("submitted to the queue, outcome unknown")
+	// ErrNotFoundOnRetry means that a retry returned CODE_NOT_FOUND, perhaps because an earlier attempt was applied. A
+	// caller that takes CODE_NOT_FOUND as success has nothing left to do.
+	ErrNotFoundOnRetry = fmt.Errorf("%w: a retry returned CODE_NOT_FOUND", ErrOutcomeUnknown)
 	// ErrNoLeader means that no leader was found within LeaderWait.
 	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotApplied)
 	// ErrFull means that MaxWaitingOps or MaxWaitingBytes would be exceeded.

@@ -199,6 +199,28 @@ func TestRejectedRetryKeepsOutcomeUnknown(t *testing.T) {
 	})
 }
 
+func TestRetryThatFindsNothingHasItsOwnError(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		for code, want := range map[wire.Code]bool{wire.Code_CODE_NOT_FOUND: true, wire.Code_CODE_FULL: false} {
+			c := newCluster(t, 1)
+			n := c.nodes[0]
+			breakConnectionOnce(n, true)
+			breakFirstSubmit := n.onSubmit
+			n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+				breakFirstSubmit(ctx, r)
+				return respondWithCode(r, code), nil, true
+			}
+			_, err := c.newClient(t).Do(timeoutCtx(t, 5*time.Second), cancelOp("id"))
+			if !errors.Is(err, ErrOutcomeUnknown) {
+				t.Errorf("Do() with a retry that returns %v = %v, want ErrOutcomeUnknown", code, err)
+			}
+			if got := errors.Is(err, ErrNotFoundOnRetry); got != want {
+				t.Errorf("errors.Is(%q, ErrNotFoundOnRetry) = %t, want %t", err, got, want)
+			}
+		}
+	})
+}
+
 func TestUnknownOutcomeIsRetriedUntilDeadline(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)

@@ -298,6 +298,10 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 		Function: info.Function.Name(),
 		Success:  isSuccess,
 	}}})
+	if errors.Is(err, queueclient.ErrNotFoundOnRetry) { // recorded by an earlier attempt, or ignored
+		w.WriteHeader(http.StatusOK)
+		return
+	}
 	if err != nil {
 		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,

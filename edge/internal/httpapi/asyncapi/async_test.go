@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -449,9 +450,17 @@ func TestCallback(t *testing.T) {
 	fx.SubmitOpResult = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
 	apitest.WantProblem(t, "queue refuses", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST",
 		path+"/success"), 503)
-	fx.SubmitOpErr = errors.New("gone")
-	apitest.WantProblem(t, "queue unavailable", apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST",
-		path+"/success"), 503)
+	for err, want := range map[error]int{
+		errors.New("gone"): 503, queueclient.ErrOutcomeUnknown: 503, queueclient.ErrNotFoundOnRetry: 200,
+	} {
+		fx.SubmitOpErr = err
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", path+"/success")
+		if want == 503 {
+			apitest.WantProblem(t, err.Error(), w, want)
+		} else if w.Code != want {
+			t.Errorf("callback that ends with %q: status = %d, want %d", err, w.Code, want)
+		}
+	}
 	opsBefore := len(fx.SubmittedOps)
 	apitest.WantProblem(t, "malformed call ID",
 		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST",

@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -200,8 +201,10 @@ func (o Routes) writeKeepAwakeProgress(w http.ResponseWriter) {
 func (o Routes) applyOverrides(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
 	for _, op := range ops {
 		result, err := o.Queue.Do(ctx, op)
-		// CODE_NOT_FOUND means that the override to remove is already gone.
-		if err == nil && result.GetCode() != wire.Code_CODE_OK && result.GetCode() != wire.Code_CODE_NOT_FOUND {
+		if result.GetCode() == wire.Code_CODE_NOT_FOUND || errors.Is(err, queueclient.ErrNotFoundOnRetry) {
+			continue // the override to remove is already gone
+		}
+		if err == nil && result.GetCode() != wire.Code_CODE_OK {
 			err = errors.New(result.GetCode().String() + ": " + result.GetDetail())
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -62,5 +63,17 @@ func TestResumeEndsPauseOfRemovedFunction(t *testing.T) {
 	}
 	if op := fx.scaleOps[1]; op.GetFunction() != "paused/old" || op.GetReplicas() != -1 {
 		t.Errorf("stored %v, want the pause to be deleted", op)
+	}
+}
+
+func TestResumeSucceedsIfRetryFindsPauseGone(t *testing.T) {
+	t.Parallel()
+	fx := newOperatorFixture(t)
+	fx.overrides = []*wire.Override{{Function: "paused/old"}}
+	for err, want := range map[error]int{queueclient.ErrNotFoundOnRetry: 204, queueclient.ErrOutcomeUnknown: 503} {
+		fx.doErr = err
+		if w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "DELETE", "/pause/old"); w.Code != want {
+			t.Errorf("DELETE /pause/old that ends with %q: status = %d, want %d", err, w.Code, want)
+		}
 	}
 }
