@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -35,9 +37,8 @@ const xssPayload = "<img src=x onerror=window.ran=1>"
 func functionsManifest() string {
 	demo := filepath.Join(cluster.Bin(), "demo-function")
 	return fmt.Sprintf(`  sleeper:
-    command: [%[1]q]
+    command: [sh, -c, %[4]q]
     annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "2"}
-    environment: {START_DELAY_MS: "1500"}
   calm:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
@@ -48,7 +49,7 @@ func functionsManifest() string {
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
   busy:
-    command: [%[1]q]
+    command: [sh, -c, %[4]q]
     annotations: {SlimFaas/Function: "true", SlimFaas/NumberParallelRequest: "1", SlimFaas/SubscribeEvents: "Public:%[2]s"}
   odd:
     command: [%[3]q]
@@ -59,7 +60,23 @@ func functionsManifest() string {
   misspelt:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: %[2]q}
-`, demo, xssPayload, "./"+xssPayload)
+`, demo, xssPayload, "./"+xssPayload, fmt.Sprintf("while [ -e %s ]; do sleep 0.1; done; exec '%s'", holdFile, demo))
+}
+
+// holdFile is in the directory of the manifest, where the functions run.
+const holdFile = "hold-starts"
+
+// holdStarts keeps "sleeper" and "busy" from finishing a start until release is called, so that a slow browser cannot
+// miss it.
+func holdStarts(t *testing.T, c *cluster.Cluster) (release func()) {
+	t.Helper()
+	path := filepath.Join(c.State, holdFile)
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	release = func() { _ = os.Remove(path) }
+	t.Cleanup(release)
+	return release
 }
 
 // jobsManifest declares two jobs that print xssPayload, as output and as an error.
@@ -200,6 +217,21 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 			t.Fatalf("POST %s = %d %s, %v, want 2xx", path, status, body, err)
 		}
 	}
+	releaseStart := holdStarts(t, c)
+	streamCtx, closeStream := context.WithCancel(t.Context())
+	defer closeStream()
+	finishStartAndKeepAwake := func() {
+		releaseStart()
+		request, err := http.NewRequestWithContext(streamCtx, http.MethodGet, c.URL(0)+"/function/sleeper/stream", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream, err := cluster.Client.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = stream.Body.Close() })
+	}
 	jsQueuedCell := jsRow("busy") + "?.querySelector('.queued').innerText.trim()"
 	for _, step := range []struct {
 		description string
@@ -210,14 +242,15 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 		{"a function sleeps", func() {}, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
 		{"it starts", func() { post("/wake-function/sleeper", nil) }, hasState("sleeper", "Starting"),
 			jsRowContains("sleeper", "Starting")},
-		{"it is ready", func() {}, hasState("sleeper", "Ready"), jsRowContains("sleeper", "Ready")},
-		{"it sleeps again", func() {}, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
+		{"it is ready", finishStartAndKeepAwake, hasState("sleeper", "Ready"), jsRowContains("sleeper", "Ready")},
+		{"it sleeps again", closeStream, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
 		{"calls wait", func() {
+			releaseStart = holdStarts(t, c)
 			for range 10 {
 				post("/async-function/busy/slow?ms=300", nil)
 			}
 		}, hasQueuedCalls(true), jsQueuedCell + " !== ''"},
-		{"they are done", func() {}, hasQueuedCalls(false), jsQueuedCell + " === ''"},
+		{"they are done", func() { releaseStart() }, hasQueuedCalls(false), jsQueuedCell + " === ''"},
 		{"a call fails permanently", func() { post("/async-function/busy/status/400", nil) }, func() error {
 			_, body, err := c.Get(0, "/dead-letters/busy")
 			if err == nil && !strings.Contains(string(body), `"Id"`) {
@@ -368,8 +401,10 @@ func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	open("sleeper")
 	tabTo("Wake")
+	releaseStart := holdStarts(t, c)
 	p.pressKeys(kb.Enter)
-	p.waitFor("the function wakes", jsRowContains("sleeper", "Starting")+" || "+jsRowContains("sleeper", "Ready"))
+	p.waitFor("the function wakes", jsRowContains("sleeper", "Starting"))
+	releaseStart()
 	p.pressKeys(kb.Escape)
 	p.waitFor("the focus is back at the function",
 		"document.querySelector('section') === null && "+jsFocusedText("sleeper"))
