@@ -162,8 +162,13 @@ func TestLockCommand(t *testing.T) {
 		holder := startLock(t, failingProxyURL, "cut --ttl 10s",
 			"cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+ignoresSIGTERM)
 		holder.readLine()
-		isDown.Store(true)
-		startLock(t, edgeURL, "cut", "flock -n "+dir+"/file true").expectExit(0, "waiting")
+		waiterURL := proxyTo(t, edgeURL, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.URL.Query().Has("wait") { // renewals fail only once the second command is waiting for the lock
+				isDown.Store(true)
+			}
+			next.ServeHTTP(w, r)
+		})
+		startLock(t, waiterURL, "cut", "flock -n "+dir+"/file true").expectExit(0, "waiting")
 		if out := holder.expectExit(1, "could not be renewed"); out != "terminated\n" {
 			t.Errorf("the command printed %q", out)
 		}
