@@ -327,11 +327,7 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	}
 	env["SLIMFAAS_JOB_NAME"] = j.Name
 	env["SLIMFAAS_JOB_RUN_NAME"] = rn.name
-	lines := make([]string, 0, len(env))
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		lines = append(lines, name+"="+env[name])
-	}
-	return lines
+	return process.EnvList(env)
 }
 
 // updateRun changes and publishes the state of a run. A dropped run is deleted once it has ended.

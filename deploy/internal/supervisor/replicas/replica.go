@@ -368,9 +368,5 @@ func mergeEnv(base []string, overrides ...map[string]string) []string {
 	for _, m := range overrides {
 		maps.Copy(all, m)
 	}
-	out := make([]string, 0, len(all))
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		out = append(out, name+"="+all[name])
-	}
-	return out
+	return process.EnvList(all)
 }
