@@ -14,7 +14,7 @@ func (c *Controller) ConfigWarnings() map[string][]string {
 	return warnings
 }
 
-// StartErrors returns why the orchestrator has not accepted the oldest such run of each job, by job name.
+// StartErrors returns, by job name, the error of the oldest run that the orchestrator has not accepted yet.
 func (c *Controller) StartErrors() map[string]string {
 	lastPass := c.lastPass.Load()
 	if lastPass == nil {
