@@ -71,6 +71,7 @@ type batcher struct {
 // Operations are idempotent, so Do retries with each new leader until ctx is done. After an attempt with an
 // unknown outcome, Do returns either a later CODE_OK or ErrOutcomeUnknown; without a deadline on ctx, it
 // retries such an operation indefinitely. Otherwise Do waits at most LeaderWait while no node knows a leader.
+// If the retry returns CODE_NOT_FOUND, the error is ErrNotFoundOnRetry, which wraps ErrOutcomeUnknown.
 func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return c.batcher.submit(ctx, newPendingOp(op))
 }
