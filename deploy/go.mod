@@ -7,10 +7,10 @@ require (
 	github.com/git-pkgs/gitignore v1.4.0
 	github.com/prometheus/procfs v0.22.0
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3
-	github.com/slimfaas/slimfaas/edge v0.0.0-20270104215212-4ce0b3a04e00
-	github.com/slimfaas/slimfaas/queue v0.0.0-20270104215212-4ce0b3a04e00
-	github.com/slimfaas/slimfaas/scaler v0.0.0-20270104215212-4ce0b3a04e00
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270104215212-4ce0b3a04e00
+	github.com/slimfaas/slimfaas/edge v0.0.0-20270105210334-0e70b6c483a9
+	github.com/slimfaas/slimfaas/queue v0.0.0-20270105210334-0e70b6c483a9
+	github.com/slimfaas/slimfaas/scaler v0.0.0-20270105210334-0e70b6c483a9
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270105210334-0e70b6c483a9
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
 	golang.org/x/sync v0.24.0

@@ -12,7 +12,7 @@ require (
 	github.com/nats-io/nats.go v1.55.0
 	github.com/nats-io/nkeys v0.4.18
 	github.com/prometheus/client_golang v1.25.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270104215212-4ce0b3a04e00
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270105210334-0e70b6c483a9
 	go.etcd.io/bbolt v1.4.3
 	golang.org/x/sys v0.50.0
 	google.golang.org/protobuf v1.36.12

@@ -10,7 +10,7 @@ require (
 	github.com/moby/moby/client v0.6.4
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/prometheus v0.313.7
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270104215212-4ce0b3a04e00
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270105210334-0e70b6c483a9
 	golang.org/x/sys v0.50.0
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.37.4
