@@ -3,10 +3,6 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# The toolchain is pinned, unless GOTOOLCHAIN names exactly one newer version, such as go1.27.3.
-pinned_go    := go1.26.12
-requested_go := $(filter-out %+auto %+path,$(filter go1.%,$(GOTOOLCHAIN)))
-export GOTOOLCHAIN := $(if $(requested_go),$(shell printf '%s\n' $(pinned_go) $(requested_go) | sort -V | tail -n 1),$(pinned_go))
 # Go compiles every package again for each combination of these settings, so all targets use the same one. Only race
 # builds use cgo. user_go_env restores the user's settings.
 user_go_env := CGO_ENABLED='$(CGO_ENABLED)' GOFLAGS='$(GOFLAGS)'
@@ -16,7 +12,7 @@ export GOFLAGS := $(filter-out -trimpath -vet=off,$(user_go_flags)) -trimpath -v
 export CGO_ENABLED := 0
 MODULES  := shared edge queue scaler deploy integration
 # These have dependencies that the workspace does without.
-SEPARATE_MODULES := integration/kube integration/apps integration/web deploy/release
+SEPARATE_MODULES := deploy/release
 VERSION  ?= $(shell git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)
 demo     := deploy/local/slimfaas.local.yaml
 MANIFEST ?= $(demo)

@@ -11,7 +11,7 @@ race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 race_env = GORACE=atexit_sleep_ms=0
 # Go 1.26's race detector can crash when two timers of a synctest bubble fire at once (golang/go#78156). The programs
 # use the same Go as the unit tests, so that their packages are compiled only once with the detector.
-race_go = GOTOOLCHAIN=$(shell printf '%s\n' $(GOTOOLCHAIN) $(if $(race),go1.27.3) | sort -V | tail -n 1)
+race_go =
 race_build_env = $(race_go) $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
 .PHONY: check-race-go build-race
 check-race-go: bin/race/detector

@@ -1,8 +1,6 @@
 module github.com/slimfaas/slimfaas/deploy/release
 
-go 1.26.8
-
-toolchain go1.26.12
+go 1.27.5
 
 require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0

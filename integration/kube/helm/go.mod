@@ -1,6 +1,6 @@
 module github.com/slimfaas/slimfaas/integration/kube/helm
 
-go 1.26.0
+go 1.27.5
 
 require (
 	helm.sh/helm/v3 v3.22.0

@@ -1,6 +1,6 @@
 module policiesfromproxy
 
-go 1.26.0
+go 1.27.5
 
 require sigs.k8s.io/yaml v1.6.0 // indirect
 
