@@ -85,11 +85,8 @@ func unescapeOrKeep(text string) string {
 	return text
 }
 
-// ListEntry is the preferred name of Listed.
-type ListEntry = Listed
-
-// Listed is an entry in the listing of a table.
-type Listed struct {
+// ListEntry is an entry in the listing of a table.
+type ListEntry struct {
 	ID string `json:"id"`
 	// Ticks is the expiry time in .NET ticks. If the item never expires, it is -1, or null for hashsets.
 	Ticks *int64 `json:"expireAtUtcTicks"`
@@ -113,7 +110,7 @@ const (
 func UnixMsToTicks(unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
 
 // ExpiresAt returns when the item expires, or the zero time if it never does.
-func (l Listed) ExpiresAt() time.Time {
+func (l ListEntry) ExpiresAt() time.Time {
 	if l.Ticks == nil || *l.Ticks < 0 {
 		return time.Time{}
 	}

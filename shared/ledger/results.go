@@ -17,22 +17,19 @@ import (
 // result, and the queue would then start the run again. To prevent that, the agent stores results on disk,
 // where it finds them after a restart, in one of two forms.
 
-// ResultDir is the preferred name of EndsFolder.
-type ResultDir = EndsFolder
-
-// EndsFolder is the path of a directory with one file per finished run. It is for runs that are plain
+// ResultDir is the path of a directory with one file per finished run. It is for runs that are plain
 // processes. Nothing else records their exit status, so the agent saves each result before it reports it.
-type EndsFolder string
+type ResultDir string
 
-func (d EndsFolder) path(name string) string { return filepath.Join(string(d), name+".json") }
+func (d ResultDir) path(name string) string { return filepath.Join(string(d), name+".json") }
 
 // Save writes the result of a finished run.
-func (d EndsFolder) Save(result wire.LocalRun) error {
+func (d ResultDir) Save(result wire.LocalRun) error {
 	return writeJSONFile(d.path(result.Name), result)
 }
 
 // Remove deletes the result of a run. It succeeds if there is none.
-func (d EndsFolder) Remove(name string) error {
+func (d ResultDir) Remove(name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("removing run result: %w", err)
 	}
@@ -41,7 +38,7 @@ func (d EndsFolder) Remove(name string) error {
 
 // Read returns all readable results, and an error that names the files it could not read. A missing directory
 // has no results.
-func (d EndsFolder) Read() (results []wire.LocalRun, err error) {
+func (d ResultDir) Read() (results []wire.LocalRun, err error) {
 	files, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -64,21 +61,18 @@ func (d EndsFolder) Read() (results []wire.LocalRun, err error) {
 	return results, err
 }
 
-// ResultFile is the preferred name of EndsFile.
-type ResultFile = EndsFile
-
-// EndsFile is the path of a single file with all finished runs. It is for runs that are containers. Docker
+// ResultFile is the path of a single file with all finished runs. It is for runs that are containers. Docker
 // keeps their exit status, so the agent only has to save the results before it removes the containers.
-type EndsFile string
+type ResultFile string
 
 // Save replaces the file's contents with results.
-func (f EndsFile) Save(results []wire.LocalRun) error {
+func (f ResultFile) Save(results []wire.LocalRun) error {
 	return writeJSONFile(string(f), results)
 }
 
 // Read returns the finished runs that it could decode, even if it also returns an error. A missing file has
 // no results.
-func (f EndsFile) Read() ([]wire.LocalRun, error) {
+func (f ResultFile) Read() ([]wire.LocalRun, error) {
 	var runs []wire.LocalRun
 	err := readJSONFile(string(f), &runs)
 	if errors.Is(err, fs.ErrNotExist) {

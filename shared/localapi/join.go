@@ -93,17 +93,14 @@ var (
 	ErrSupervisorUnavailable = errors.New("the supervisor is unavailable")
 )
 
-// JoinRejectedError is the preferred name of Refused.
-type JoinRejectedError = Refused
-
-// Refused is the error with which the supervisor rejects or ends a join.
-type Refused struct {
+// JoinRejectedError is the error with which the supervisor rejects or ends a join.
+type JoinRejectedError struct {
 	// Status is the HTTP status of the response. It is 200 if the join failed after it was accepted.
 	Status int
 	Reason string
 }
 
-func (r *Refused) Error() string { return r.Reason }
+func (r *JoinRejectedError) Error() string { return r.Reason }
 
 // Join adds apps to the running stack and calls onMessage for each message of the response. The apps stay
 // until Join returns, which it does when ctx is done or the supervisor exits.

@@ -14,13 +14,10 @@ const (
 	maxLogKinds = 64
 )
 
-// LogLimiter is the preferred name of Seldom.
-type LogLimiter = Seldom
-
-// Seldom rate-limits log lines by kind. It writes the first line of a kind immediately, and then at most
+// LogLimiter rate-limits log lines by kind. It writes the first line of a kind immediately, and then at most
 // one per second, with a count of the lines that were suppressed. The zero value is ready for use, and it is
 // safe for concurrent use.
-type Seldom struct {
+type LogLimiter struct {
 	mu            sync.Mutex // guards windowsByKind and its values
 	windowsByKind map[string]*logWindow
 }
@@ -35,7 +32,7 @@ type logWindow struct {
 // called immediately. Otherwise it is called within a second on another goroutine, unless a newer line of the
 // same kind replaces it. write's argument is the number of suppressed lines, which it should include in its
 // message.
-func (l *Seldom) Write(kind string, write func(suppressedCount int)) {
+func (l *LogLimiter) Write(kind string, write func(suppressedCount int)) {
 	l.mu.Lock()
 	window := l.windowsByKind[kind]
 	if window == nil && len(l.windowsByKind) >= maxLogKinds {
@@ -60,7 +57,7 @@ func (l *Seldom) Write(kind string, write func(suppressedCount int)) {
 
 // endWindow writes the newest suppressed line of a kind and starts a new window. If no line was suppressed,
 // it stops tracking the kind.
-func (l *Seldom) endWindow(kind string) {
+func (l *LogLimiter) endWindow(kind string) {
 	l.mu.Lock()
 	window := l.windowsByKind[kind]
 	write, suppressed := window.writeNewest, window.suppressedCount

@@ -66,16 +66,13 @@ func (b *detachBackoff) afterReattach(requestCount int) detachBackoff {
 	return detachBackoff{shortDetachments: min(b.shortDetachments+1, maxShortDetachments)}
 }
 
-// DetachedConn is the preferred name of Parked.
-type DetachedConn = Parked
-
-// Parked is a connection that was removed from Go's network poller and given to an EventLoop. It
+// DetachedConn is a connection that was removed from Go's network poller and given to an EventLoop. It
 // still counts towards the server's limits. The server closes an idle one by shutting the socket down, so
 // that the event loop reads EOF.
 //
 // Only one goroutine at a time may use a DetachedConn. Its last call must be exactly one of Close, Return,
 // Continue, ContinueUpload and Finish.
-type Parked struct {
+type DetachedConn struct {
 	// FD is the non-blocking socket.
 	FD int
 	// Context is the parent context of the connection's requests, and RemoteAddr is their
@@ -115,29 +112,29 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) *Deta
 
 // MaxHeaderBytes returns the value for http1.RequestParser.MaxHeaderBytes. A request with a larger header must be
 // given back, so that the server can apply its limit.
-func (d *Parked) MaxHeaderBytes() int { return d.fastPath.maxHeaderBytes() }
+func (d *DetachedConn) MaxHeaderBytes() int { return d.fastPath.maxHeaderBytes() }
 
 // Begin records that a request has started to arrive. It returns false if the server has closed the
 // connection.
-func (d *Parked) Begin() bool {
+func (d *DetachedConn) Begin() bool {
 	d.fastPath.server.conns.setState(d.conn, http.StateActive)
 	return !d.conn.closed.Load()
 }
 
 // End records that the response to a request with the given method is complete.
-func (d *Parked) End(method string) {
+func (d *DetachedConn) End(method string) {
 	d.requestCount++
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	d.fastPath.server.conns.setState(d.conn, http.StateIdle)
 }
 
 // Close closes the connection, with a lingering close if it has undelivered output.
-func (d *Parked) Close() { d.closeWith(d.conn.lingerer.closeDetached) }
+func (d *DetachedConn) Close() { d.closeWith(d.conn.lingerer.closeDetached) }
 
 // CloseWithoutLinger is Close for a connection whose entire output was one packet. It saves a system call.
-func (d *Parked) CloseWithoutLinger() { d.closeWith(closeSocketRaw) }
+func (d *DetachedConn) CloseWithoutLinger() { d.closeWith(closeSocketRaw) }
 
-func (d *Parked) closeWith(closeFD func(fd int)) {
+func (d *DetachedConn) closeWith(closeFD func(fd int)) {
 	d.mu.Lock()
 	d.fdReleased = true
 	d.mu.Unlock()
@@ -148,7 +145,7 @@ func (d *Parked) closeWith(closeFD func(fd int)) {
 
 // Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
 // the next request.
-func (d *Parked) Return(readAhead []byte) {
+func (d *DetachedConn) Return(readAhead []byte) {
 	if len(readAhead) > 0 {
 		d.fastPath.server.conns.setState(d.conn, http.StateNew) // makes a shutdown wait for this request
 	}
@@ -157,7 +154,7 @@ func (d *Parked) Return(readAhead []byte) {
 
 // Continue gives the connection back in the middle of a request. handler serves r in place of the server's
 // handler, and is always called. No part of the response may have been written.
-func (d *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
+func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 	d.conn.crlfSkipper = crlfSkipperAfter(r.Method)
 	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
@@ -170,7 +167,7 @@ func (d *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
 
 // Finish gives the connection back together with the unwritten rest of the response to a request with the
 // given method. The client must read that rest within timeout; zero or less means no limit.
-func (d *Parked) Finish(method string, unwritten []byte, timeout time.Duration) {
+func (d *DetachedConn) Finish(method string, unwritten []byte, timeout time.Duration) {
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	go d.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
@@ -183,7 +180,7 @@ func (d *Parked) Finish(method string, unwritten []byte, timeout time.Duration) 
 
 // reattach returns the socket to Go's poller and serves the connection on the calling goroutine. readAhead is
 // what has been read of the next request. finishRequest, if not nil, first completes the request in progress.
-func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
+func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
 	defer d.fastPath.connGoroutines.Done()
 	d.mu.Lock()
 	d.fdReleased = true
@@ -215,7 +212,7 @@ func (d *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 }
 
 // shutDownSocket shuts the socket down, so that the event loop reads EOF.
-func (d *Parked) shutDownSocket() {
+func (d *DetachedConn) shutDownSocket() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.fdReleased {
@@ -225,7 +222,7 @@ func (d *Parked) shutDownSocket() {
 
 // hasUnreadInput reports whether unread bytes have arrived, or the connection is being given back to a
 // goroutine.
-func (d *Parked) hasUnreadInput() bool {
+func (d *DetachedConn) hasUnreadInput() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fdReleased {

@@ -52,7 +52,9 @@ func (s *Server) mustRetire(c *conn, now time.Time) bool {
 
 // MustRetire reports whether a response that begins now must close the connection. An event loop must leave the
 // requests that Retirement.Exempts matches to the server.
-func (d *Parked) MustRetire(now time.Time) bool { return d.fastPath.server.mustRetire(d.conn, now) }
+func (d *DetachedConn) MustRetire(now time.Time) bool {
+	return d.fastPath.server.mustRetire(d.conn, now)
+}
 
 // withRetirement returns the writer for the response to r, which retires the connection if that is due.
 func (s *Server) withRetirement(w http.ResponseWriter, r *http.Request) http.ResponseWriter {

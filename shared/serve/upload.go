@@ -52,7 +52,7 @@ type continuedUpload struct {
 //
 // net/http reads that body, so that slow senders and early responses are treated as in any other upload. It is given a
 // header that has only what it needs to frame the request and the response.
-func (d *Parked) ContinueUpload(r *http.Request, unreadBytes int, handler http.HandlerFunc, abort func()) {
+func (d *DetachedConn) ContinueUpload(r *http.Request, unreadBytes int, handler http.HandlerFunc, abort func()) {
 	body := http1.BodyOf(r)
 	input := fmt.Appendf(nil, "%s / %s\r\nHost: upload\r\nContent-Length: %d\r\n", r.Method, r.Proto,
 		len(body)+unreadBytes)

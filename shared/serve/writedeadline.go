@@ -104,6 +104,6 @@ func (d *slidingDeadline) stop() {
 
 // TimeUntilStalled returns how long it will take until the client has accepted no output for timeout. The result is
 // zero or less if that has happened, or if the system cannot tell.
-func (d *Parked) TimeUntilStalled(timeout time.Duration) time.Duration {
+func (d *DetachedConn) TimeUntilStalled(timeout time.Duration) time.Duration {
 	return timeUntilStalled(uintptr(d.FD), timeout)
 }

@@ -24,4 +24,4 @@ func (f *Files) Certificates() (leaf, ca *x509.Certificate) {
 }
 
 // Leaf returns the current certificate.
-func (s *Site) Leaf() *x509.Certificate { return s.current.Load().certificate.Leaf }
+func (s *PublicCertificate) Leaf() *x509.Certificate { return s.current.Load().certificate.Leaf }

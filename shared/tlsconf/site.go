@@ -14,12 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/reload"
 )
 
-// PublicCertificate is the preferred name of Site.
-type PublicCertificate = Site
-
-// Site is the server certificate of a public listener, which does not ask clients for
+// PublicCertificate is the server certificate of a public listener, which does not ask clients for
 // certificates. Its files are reloaded when they change. It is safe for concurrent use.
-type Site struct {
+type PublicCertificate struct {
 	certFile, keyFile string
 	log               *slog.Logger
 	current           atomic.Pointer[loadedCertificate]
@@ -52,7 +49,7 @@ func OpenPublicCertificate(certFile, keyFile string, log *slog.Logger) (*PublicC
 }
 
 // Reload loads the files if they have changed. After an error, the previous certificate stays in use.
-func (s *Site) Reload() (changed bool, err error) {
+func (s *PublicCertificate) Reload() (changed bool, err error) {
 	cert, err := os.ReadFile(s.certFile)
 	if err != nil {
 		return false, fmt.Errorf("reading the public certificate: %w", err)
@@ -82,7 +79,7 @@ func (s *Site) Reload() (changed bool, err error) {
 
 // Run reloads the files every two seconds until ctx is done. It logs an error once, and keeps the previous
 // certificate.
-func (s *Site) Run(ctx context.Context) error {
+func (s *PublicCertificate) Run(ctx context.Context) error {
 	reload.Watch(ctx, func() error {
 		changed, err := s.Reload()
 		if changed {
@@ -99,7 +96,7 @@ func (s *Site) Run(ctx context.Context) error {
 
 // warnIfExpiring logs a warning if less than 1/expiryWarningDivisor of the certificate's validity period
 // remains.
-func (s *Site) warnIfExpiring() {
+func (s *PublicCertificate) warnIfExpiring() {
 	leaf := s.current.Load().certificate.Leaf
 	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(
 		leaf.NotBefore)/expiryWarningDivisor {
@@ -109,7 +106,7 @@ func (s *Site) warnIfExpiring() {
 
 // Config returns a configuration for TLS 1.2 and 1.3 that always presents the most recently loaded
 // certificate.
-func (s *Site) Config() *tls.Config {
+func (s *PublicCertificate) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &s.current.Load().certificate, nil },

@@ -28,7 +28,7 @@ func writePublicCertificate(t *testing.T, a *Authority, dir string, names ...str
 	return certFile, keyFile
 }
 
-func (s *Site) servedNames(t *testing.T) string {
+func (s *PublicCertificate) servedNames(t *testing.T) string {
 	t.Helper()
 	c, err := s.Config().GetCertificate(&tls.ClientHelloInfo{})
 	if err != nil {

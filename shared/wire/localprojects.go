@@ -1,11 +1,5 @@
 package wire
 
-import (
-	"regexp"
-	"slices"
-	"sync"
-)
-
 // LocalPathReloadProjects is the route of an edge's admin listener that applies EDGE_PROJECTS_FILE again: POST without
 // a body → the error of each port that could not be opened, by number.
 const LocalPathReloadProjects = "/reload-projects"
@@ -27,28 +21,4 @@ type LocalProject struct {
 	Functions map[string]string `json:"functions,omitempty"`
 	Jobs      map[string]string `json:"jobs,omitempty"`
 	Hosts     map[string]string `json:"hosts,omitempty"` // of the form NAME.localhost
-}
-
-// commandPattern matches a command up to its first argument, and captures its verb and that argument.
-var commandPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(
-		`\bslimfaas ([a-z-]+) (?:(?:ls|list|rm|purge|redrive|retry) )?(?:job/)?([\w-]+(?:\.[\w-]+)*)`)
-})
-
-// QualifyCommands qualifies the given names where they are the argument of a slimfaas command in text, so that the
-// command has the same effect in every directory.
-//
-// Deprecated: Format each command with a Suggester.
-func QualifyCommands(text string, names []string) string {
-	if len(names) == 0 {
-		return text
-	}
-	return commandPattern().ReplaceAllStringFunc(text, func(command string) string {
-		match := commandPattern().FindStringSubmatch(command)
-		takesOtherName := slices.Contains([]string{"data", "files", "hosts", "lock", "publish", "streams"}, match[1])
-		if takesOtherName || !slices.Contains(names, match[2]) {
-			return command
-		}
-		return command + "." + LocalSharedNamespace
-	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -31,7 +32,7 @@ type Node struct {
 	Members Members `env:"MEMBERS" doc:"Initial cluster members, identical on every node: comma-separated name=host[:raft:api:routes] entries, with default ports 3262, 3263 and 6222. Once the cluster exists, the Raft log defines membership and this list only supplies addresses. If empty, the node runs alone."`
 	// Join makes a node with an empty data directory wait to be added to an existing cluster.
 	Join       bool             `env:"JOIN" doc:"Start with an empty data directory and wait to be added to an existing cluster with 'queue add'. The node's name must be new, and QUEUE_MEMBERS must list this node and existing members. For a member that lost its data, use QUEUE_REJOIN instead."`
-	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage engine for the Raft log: segments (one fsync per batch) or bolt (two fsyncs and more CPU). A bolt log is migrated to segments at startup, and cannot be migrated back."`
+	LogStore   logstore.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage engine for the Raft log: segments (one fsync per batch) or bolt (two fsyncs and more CPU). A bolt log is migrated to segments at startup, and cannot be migrated back."`
 	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory with the node's credentials: bus keys, routes password and tokens, plus ca.crt, tls.crt and tls.key for internal TLS (docs/operations/security.md). 'scaler certs init --dir DIR' creates it as DIR/queue."`
 }
 

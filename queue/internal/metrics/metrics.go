@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -62,7 +63,7 @@ type Sources struct {
 		// without getting one. It returns nil on a follower.
 		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
-	RaftLog interface{ LogStats() raftnode.LogStats }
+	RaftLog interface{ LogStats() logstore.LogStats }
 	// BusServer is this node's embedded server for the message bus (NATS).
 	BusServer interface {
 		// ConnectedPeerNames returns the names of the other nodes to which this node's bus server is connected.

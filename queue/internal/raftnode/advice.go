@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/boltfile"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
@@ -75,7 +76,7 @@ func (n *Node) withAdvice(err error) error {
 		return err // the directory is still usable
 	}
 	rejection, isRejected := errors.AsType[admission.RejoinError](err)
-	if !isRejected && !errors.Is(err, statestore.ErrDamaged) && !errors.Is(err, ErrDamaged) {
+	if !isRejected && !errors.Is(err, statestore.ErrDamaged) && !errors.Is(err, logstore.ErrDamaged) {
 		return err
 	}
 	identity, _, _ := disk.ReadIdentity(n.config.Dir) // if it is unreadable, the advice says where to find the ID

@@ -35,7 +35,7 @@ type Config struct {
 	Log *slog.Logger
 	// LogKind selects whether Raft log entries are stored in segment files (LogSegments, the default) or in a
 	// bbolt database.
-	LogKind LogKind
+	LogKind logstore.LogKind
 	// Clock is the wall clock that timestamps proposals. It is compared with the other nodes' clocks to
 	// detect skew. The default is time.Now.
 	Clock func() time.Time
@@ -84,7 +84,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, errors.New("no logger given")
 	}
 	if c.LogKind == "" {
-		c.LogKind = LogSegments
+		c.LogKind = logstore.LogSegments
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -91,7 +91,7 @@ func Inspect(dir, scratchDir string, log *slog.Logger) (r *DataDirReport, err er
 // recordIfDamaged adds a corruption error to Problems and returns nil, so that the rest of the report is
 // still produced. It returns other errors unchanged.
 func (r *DataDirReport) recordIfDamaged(err error) error {
-	if errors.Is(err, ErrDamaged) || errors.Is(err, statestore.ErrDamaged) {
+	if errors.Is(err, logstore.ErrDamaged) || errors.Is(err, statestore.ErrDamaged) {
 		if !slices.ContainsFunc(r.Problems, func(p error) bool { return p.Error() == err.Error() }) {
 			r.Problems = append(r.Problems, err)
 		}

@@ -22,7 +22,7 @@ import (
 
 // newClusterWithLink returns a cluster that node 0 leads, and the proxy through which the others reach node 2. A MiB
 // of writes compacts its log.
-func newClusterWithLink(t *testing.T, kind LogKind) (*cluster, *testkit.Proxy) {
+func newClusterWithLink(t *testing.T, kind logstore.LogKind) (*cluster, *testkit.Proxy) {
 	c := newStoppedCluster(t, 3, func(config *Config) {
 		config.LogKind = kind
 		config.SnapshotBytes = 1 << 20
@@ -70,9 +70,9 @@ func countSnapshots(n *Node) *atomic.Int64 {
 	return &count
 }
 
-func simulateWithEachLog(t *testing.T, test func(*testing.T, LogKind)) {
+func simulateWithEachLog(t *testing.T, test func(*testing.T, logstore.LogKind)) {
 	t.Parallel()
-	for _, kind := range []LogKind{LogSegments, logstore.LogBolt} {
+	for _, kind := range []logstore.LogKind{logstore.LogSegments, logstore.LogBolt} {
 		t.Run(string(kind), func(t *testing.T) { testkit.Simulate(t, func(t *testing.T) { test(t, kind) }) })
 	}
 }
@@ -80,7 +80,7 @@ func simulateWithEachLog(t *testing.T, test func(*testing.T, LogKind)) {
 // hashicorp/raft #696. Each message to the target takes 10 ms, so the rounds interrupt every step of a transfer.
 func TestTargetThatDiesDuringTransferBlocksNoLaterTerm(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c, link := newClusterWithLink(t, LogSegments)
+		c, link := newClusterWithLink(t, logstore.LogSegments)
 		link.SetFaults(testkit.Faults{Delay: 10 * time.Millisecond})
 		for round := range uint64(12) {
 			c.mustPropose(acceptCallCommands(2*round+1, nil))
@@ -114,7 +114,7 @@ func TestTargetThatDiesDuringTransferBlocksNoLaterTerm(t *testing.T) {
 // hashicorp/raft #697 needs uncommitted entries that reach the snapshot's index. A leader has only maxBatchesInFlight
 // of them, and a snapshot keeps more entries than that.
 func TestFollowerWithUncommittedEntriesNeedsOneSnapshot(t *testing.T) {
-	simulateWithEachLog(t, func(t *testing.T, kind LogKind) {
+	simulateWithEachLog(t, func(t *testing.T, kind logstore.LogKind) {
 		c, _ := newClusterWithLink(t, kind)
 		c.waitForAdmission()
 		c.kill(1)
@@ -143,7 +143,7 @@ func TestFollowerWithUncommittedEntriesNeedsOneSnapshot(t *testing.T) {
 
 // hashicorp/raft #86 and #697. The leader repeats the first entries after a snapshot if their response is lost.
 func TestLostResponseAfterSnapshotNeedsNoFurtherSnapshot(t *testing.T) {
-	simulateWithEachLog(t, func(t *testing.T, kind LogKind) {
+	simulateWithEachLog(t, func(t *testing.T, kind logstore.LogKind) {
 		c, link := newClusterWithLink(t, kind)
 		c.kill(2)
 		c.compactLog()
@@ -186,7 +186,7 @@ func (c *cluster) killAndAddQuota(i int) (setExhausted func(bool)) {
 
 // hashicorp/raft #697. If each rejection moved the leader back by one entry, it would pass the follower's snapshot.
 func TestFailedWritesAfterSnapshotNeedNoFurtherSnapshot(t *testing.T) {
-	simulateWithEachLog(t, func(t *testing.T, kind LogKind) {
+	simulateWithEachLog(t, func(t *testing.T, kind logstore.LogKind) {
 		c, link := newClusterWithLink(t, kind)
 		link.SetFaults(testkit.Faults{Delay: 10 * time.Millisecond}) // lets virtual time pass in an endless exchange
 		setExhausted := c.killAndAddQuota(2)
@@ -213,7 +213,7 @@ func TestFailedWritesAfterSnapshotNeedNoFurtherSnapshot(t *testing.T) {
 // hashicorp/raft #614. A leader that cannot store an entry steps down, but may be elected again.
 func TestLeaderThatStoresNothingIsReplaced(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c, _ := newClusterWithLink(t, LogSegments)
+		c, _ := newClusterWithLink(t, logstore.LogSegments)
 		setExhausted := c.killAndAddQuota(1)
 		c.start(1)
 		c.makeLeader(1)
@@ -234,7 +234,7 @@ func TestLeaderThatStoresNothingIsReplaced(t *testing.T) {
 // A follower needs another snapshot if the leader compacts its log while one is in transit.
 func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c, link := newClusterWithLink(t, LogSegments)
+		c, link := newClusterWithLink(t, logstore.LogSegments)
 		c.kill(2)
 		c.compactLog()
 		for call := range uint64(31) { // brings the next compaction near
@@ -266,7 +266,7 @@ func TestSlowFollowerCatchesUpWithSecondSnapshotUnderWrites(t *testing.T) {
 // The library receives a snapshot in its main loop, for which its shutdown waits.
 func TestStopDoesNotWaitForIncomingSnapshot(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c, _ := newClusterWithLink(t, LogSegments)
+		c, _ := newClusterWithLink(t, logstore.LogSegments)
 		c.waitForAdmission()
 		leader, follower := c.nodes[0], c.nodes[1]
 		request := &raft.InstallSnapshotRequest{
@@ -301,7 +301,7 @@ func TestStopDoesNotWaitForIncomingSnapshot(t *testing.T) {
 // hashicorp/raft #661. A vote is stored in two writes, and a crash can come between them.
 func TestHalfStoredVoteIsNotGivenTwice(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c, _ := newClusterWithLink(t, LogSegments)
+		c, _ := newClusterWithLink(t, logstore.LogSegments)
 		c.waitForAdmission()
 		c.waitForEqualStates()
 		voter, term := c.nodes[2], c.nodes[0].Term()+1

@@ -506,7 +506,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 // addresses, if any, and the node's name in case the identity file is lost.
 func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })
+		c := newCluster(t, 1, func(config *Config) { config.LogKind = logstore.LogBolt })
 		c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 		payload := []byte("a payload that is easy to find")
 		c.mustPropose(acceptCallCommands(1, nil))
@@ -539,11 +539,11 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		if len(r.Problems) != 1 {
 			t.Fatalf("problems of the corrupt directory = %v, want one", r.Problems)
 		}
-		if !errors.Is(r.Problems[0], ErrDamaged) {
-			t.Fatalf("problem of the corrupt directory = %v, want %v", r.Problems[0], ErrDamaged)
+		if !errors.Is(r.Problems[0], logstore.ErrDamaged) {
+			t.Fatalf("problem of the corrupt directory = %v, want %v", r.Problems[0], logstore.ErrDamaged)
 		}
-		if _, err := Recover(dir, Member{}, testLog(t)); !errors.Is(err, ErrDamaged) {
-			t.Fatalf("Recover() of the corrupt directory: error = %v, want %v", err, ErrDamaged)
+		if _, err := Recover(dir, Member{}, testLog(t)); !errors.Is(err, logstore.ErrDamaged) {
+			t.Fatalf("Recover() of the corrupt directory: error = %v, want %v", err, logstore.ErrDamaged)
 		}
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			t.Fatal(err)

@@ -338,7 +338,7 @@ func (n *Node) Payload(seq uint64) ([]byte, error) {
 }
 
 // LogStats returns what this node has written to its log since it started.
-func (n *Node) LogStats() LogStats { return n.writeStatsLog.Stats() }
+func (n *Node) LogStats() logstore.LogStats { return n.writeStatsLog.Stats() }
 
 // StateFileSize returns the size of the state file and the free space within it, in bytes.
 func (n *Node) StateFileSize() (fileBytes, freeBytes int64) { return n.applier.store.FileSize() }

@@ -94,15 +94,15 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 
 // detectLogKind reports whether the log in dir is stored in segment files or in raft.db. Opening a raft.db
 // log as LogSegments would migrate its entries, which an offline command must not do.
-func detectLogKind(dir string) (LogKind, error) {
+func detectLogKind(dir string) (logstore.LogKind, error) {
 	segments, err := os.ReadDir(filepath.Join(dir, logstore.SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", fmt.Errorf("looking for the log: %w", err)
 	}
 	if len(segments) > 0 {
-		return LogSegments, nil
+		return logstore.LogSegments, nil
 	}
-	return LogBolt, nil
+	return logstore.LogBolt, nil
 }
 
 func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.diskLog.Close()) }

@@ -38,7 +38,7 @@ func Restore(
 			return fmt.Errorf("%s has %s: %w", dir, fileName, errors.Join(ErrDirNotEmpty, err))
 		}
 	}
-	diskLog, err := logstore.OpenDiskLog(dir, LogBolt) // while empty, it can be reopened with any LogKind
+	diskLog, err := logstore.OpenDiskLog(dir, logstore.LogBolt) // while empty, it can be reopened with any LogKind
 	if err != nil {
 		return err
 	}

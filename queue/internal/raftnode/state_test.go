@@ -269,7 +269,7 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 // older than the snapshot at which the log was compacted.
 func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
-		for _, kind := range []LogKind{LogSegments, LogBolt} {
+		for _, kind := range []logstore.LogKind{logstore.LogSegments, logstore.LogBolt} {
 			c := newCluster(t, 1, func(config *Config) { config.LogKind = kind })
 			record := filepath.Join(c.configs[0].Dir, logstore.SnapshotFile)
 			var records [2][]byte
@@ -292,7 +292,7 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 				if err == nil {
 					_ = n.Stop(t.Context())
 				}
-				requireError(t, fmt.Sprintf("%s, %s: Open()", kind, situation), err, ErrDamaged, "queue backup --salvage ")
+				requireError(t, fmt.Sprintf("%s, %s: Open()", kind, situation), err, logstore.ErrDamaged, "queue backup --salvage ")
 			}
 			if err := os.WriteFile(record, records[0], 0o600); err != nil {
 				t.Fatal(err)

@@ -52,11 +52,8 @@ func ReadRequest(ctx context.Context, b []byte) (r *http.Request, size int) {
 	return new(RequestParser).Read(ctx, b)
 }
 
-// RequestParser is the preferred name of Requests.
-type RequestParser = Requests
-
-// Requests parses successive requests, reusing its memory. The zero value is ready for use.
-type Requests struct {
+// RequestParser parses successive requests, reusing its memory. The zero value is ready for use.
+type RequestParser struct {
 	// AllowClose also treats requests with "Connection: close" and HTTP/1.0 requests as simple. Pass them to
 	// ResponseWriter.RespondTo.
 	AllowClose bool
@@ -71,7 +68,7 @@ type Requests struct {
 }
 
 // Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
-func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
+func (p *RequestParser) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
 	r, size = p.ReadStart(ctx, b)
 	if size > len(b) {
 		p.SetBody(nil)
@@ -82,7 +79,7 @@ func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 
 // ReadStart is like Read, but returns the request as soon as its header is complete. If size exceeds len(b), the
 // request's body is only the part that is in b.
-func (p *Requests) ReadStart(ctx context.Context, b []byte) (r *http.Request, size int) {
+func (p *RequestParser) ReadStart(ctx context.Context, b []byte) (r *http.Request, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 && len(b) < p.MaxHeaderBytes && mayStartSimpleHeader(b) {
 		return nil, len(b) + 1
@@ -137,7 +134,7 @@ func (p *Requests) ReadStart(ctx context.Context, b []byte) (r *http.Request, si
 }
 
 // SetBody makes the body of the last request read from data, so that it no longer points into the input of Read.
-func (p *Requests) SetBody(data []byte) { p.body.resetTo(data) }
+func (p *RequestParser) SetBody(data []byte) { p.body.resetTo(data) }
 
 // mayStartSimpleHeader reports whether it is worth waiting for the rest of a header. It rules out other protocols,
 // and a header that has already ended with a bare line feed, which net/http accepts.
@@ -176,7 +173,7 @@ func parseRequestLine(line string) (method, target, proto string, ok bool) {
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
 // nil if the target is invalid.
-func (p *Requests) parseTarget(target string) *url.URL {
+func (p *RequestParser) parseTarget(target string) *url.URL {
 	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {

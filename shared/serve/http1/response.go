@@ -22,11 +22,8 @@ func ReadResponse(r *bufio.Reader) *http.Response {
 	return resp
 }
 
-// ResponseParser is the preferred name of Responses.
-type ResponseParser = Responses
-
-// Responses parses successive responses, reusing its memory. The zero value is ready for use.
-type Responses struct {
+// ResponseParser parses successive responses, reusing its memory. The zero value is ready for use.
+type ResponseParser struct {
 	response http.Response
 	body     Body
 	parser   headerParser
@@ -35,7 +32,7 @@ type Responses struct {
 // Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b. The value slices of its header stay valid.
-func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
+func (r *ResponseParser) Read(b []byte) (resp *http.Response, size int) {
 	resp, headerSize := r.ReadHeader(b)
 	if resp == nil || resp.Close || resp.ContentLength < 0 || !statusAllowsBody(resp.StatusCode) {
 		return nil, 0
@@ -56,7 +53,7 @@ func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 //
 // Body is http.NoBody if the response has none, and otherwise nil. If resp is nil, a size of zero means that the
 // header is incomplete, and any other size means that http.ReadResponse must parse it.
-func (r *Responses) ReadHeader(b []byte) (resp *http.Response, size int) {
+func (r *ResponseParser) ReadHeader(b []byte) (resp *http.Response, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0

@@ -25,14 +25,11 @@ const (
 
 var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
 
-// ResponseWriter is the preferred name of Answer.
-type ResponseWriter = Answer
-
-// Answer writes the response to a simple request (see ReadRequest) exactly as net/http's server
+// ResponseWriter writes the response to a simple request (see ReadRequest) exactly as net/http's server
 // would. It implements http.ResponseWriter, and supports flushing and deadlines through
 // http.ResponseController. A small response is sent in one write. Every response must be either completed
 // with End or abandoned with Drop.
-type Answer struct {
+type ResponseWriter struct {
 	conn         net.Conn
 	shuttingDown *atomic.Bool // set by the server when it shuts down; the connection is then not kept alive
 	header       http.Header
@@ -64,7 +61,7 @@ func NewResponseWriter(conn net.Conn, shuttingDown *atomic.Bool) *ResponseWriter
 }
 
 // Reset prepares the writer for another response after End or Drop, reusing its memory.
-func (w *Answer) Reset() {
+func (w *ResponseWriter) Reset() {
 	header := w.header
 	if len(header) > maxReusedFields {
 		header = make(http.Header, 8)
@@ -75,16 +72,16 @@ func (w *Answer) Reset() {
 
 // RespondTo adapts the response to the HTTP version and the Connection field of r. Call it before WriteHeader if r
 // comes from a parser with AllowClose.
-func (w *Answer) RespondTo(r *http.Request) {
+func (w *ResponseWriter) RespondTo(r *http.Request) {
 	w.isHTTP10 = r.ProtoMinor == 0
 	w.closeAfterResponse = r.Close
 }
 
 // Header implements http.ResponseWriter.
-func (w *Answer) Header() http.Header { return w.header }
+func (w *ResponseWriter) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *Answer) WriteHeader(status int) {
+func (w *ResponseWriter) WriteHeader(status int) {
 	if w.status != 0 {
 		return
 	}
@@ -162,7 +159,7 @@ func declaredLength(values []string) int64 {
 }
 
 // declareTrailers records the names in the Trailer field, each of whose values is a comma-separated list.
-func (w *Answer) declareTrailers(trailerFieldValues []string) {
+func (w *ResponseWriter) declareTrailers(trailerFieldValues []string) {
 	for _, list := range trailerFieldValues {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
@@ -174,11 +171,11 @@ func (w *Answer) declareTrailers(trailerFieldValues []string) {
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (w *Answer) allowsBody() bool { return statusAllowsBody(w.status) }
+func (w *ResponseWriter) allowsBody() bool { return statusAllowsBody(w.status) }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
-func (w *Answer) appendFields(name string, values []string) {
+func (w *ResponseWriter) appendFields(name string, values []string) {
 	for _, c := range []byte(name) {
 		if c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ':' {
 			return
@@ -209,7 +206,7 @@ func appendStatusLine(b []byte, status int) []byte {
 
 // finishHeader chooses between Content-Length and chunked encoding, and ends the header. p is the start of
 // the body, or all of it if isWholeBody is set.
-func (w *Answer) finishHeader(p []byte, isWholeBody bool) {
+func (w *ResponseWriter) finishHeader(p []byte, isWholeBody bool) {
 	w.headerUnfinished = false
 	if !w.skipSniffing && len(p) > 0 {
 		w.pendingOutput = AppendField(w.pendingOutput, "Content-Type", http.DetectContentType(p))
@@ -260,7 +257,7 @@ func dateLine() string {
 }
 
 // Write implements http.ResponseWriter.
-func (w *Answer) Write(p []byte) (int, error) {
+func (w *ResponseWriter) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -286,7 +283,7 @@ func (w *Answer) Write(p []byte) (int, error) {
 // startBody finishes the header if it is unfinished, and writes the buffered start of the body. nextData is
 // the data that will follow, and is used only to detect the content type. isWholeBody means that nothing
 // follows the buffered data, so that the body's length is known.
-func (w *Answer) startBody(nextData []byte, isWholeBody bool) {
+func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
 	if !w.headerUnfinished {
 		return
 	}
@@ -300,7 +297,7 @@ func (w *Answer) startBody(nextData []byte, isWholeBody bool) {
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
-func (w *Answer) writeBody(p []byte) {
+func (w *ResponseWriter) writeBody(p []byte) {
 	if len(p) == 0 {
 		return
 	}
@@ -319,7 +316,7 @@ func (w *Answer) writeBody(p []byte) {
 
 // writeThrough sends the buffered output and p, followed by the end of the chunk if the response is chunked. On a
 // socket that takes one system call.
-func (w *Answer) writeThrough(p []byte) {
+func (w *ResponseWriter) writeThrough(p []byte) {
 	pieces := make(net.Buffers, 0, 3)
 	if len(w.pendingOutput) > 0 {
 		pieces = append(pieces, w.pendingOutput)
@@ -335,7 +332,7 @@ func (w *Answer) writeThrough(p []byte) {
 }
 
 // flush sends the buffered output.
-func (w *Answer) flush() {
+func (w *ResponseWriter) flush() {
 	if len(w.pendingOutput) > 0 && w.err == nil {
 		_, w.err = w.conn.Write(w.pendingOutput)
 	}
@@ -343,7 +340,7 @@ func (w *Answer) flush() {
 }
 
 // FlushError sends the header and all buffered data. It is called by http.ResponseController.
-func (w *Answer) FlushError() error {
+func (w *ResponseWriter) FlushError() error {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -353,20 +350,20 @@ func (w *Answer) FlushError() error {
 }
 
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
-func (w *Answer) SetReadDeadline(t time.Time) error {
+func (w *ResponseWriter) SetReadDeadline(t time.Time) error {
 	w.hasDeadline = true
 	return w.conn.SetReadDeadline(t)
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
-func (w *Answer) SetWriteDeadline(t time.Time) error {
+func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
 	w.hasDeadline = true
 	return w.conn.SetWriteDeadline(t)
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must
 // not be used afterwards.
-func (w *Answer) End() (reusable bool) {
+func (w *ResponseWriter) End() (reusable bool) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -393,7 +390,7 @@ func (w *Answer) End() (reusable bool) {
 var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
-func (w *Answer) Drop() {
+func (w *ResponseWriter) Drop() {
 	// A buffer that has grown far beyond its initial size is left to the garbage collector.
 	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 2*maxPendingBytes {
 		*w.pooledBuffer = w.pendingOutput[:0]

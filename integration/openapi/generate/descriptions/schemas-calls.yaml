@@ -289,7 +289,7 @@ schemas:
       Why: What the run is waiting for, or its status in the orchestrator.
 
   DataItem:
-    go: shared/data.Listed
+    go: shared/data.ListEntry
     text: A value, hashset or file in a list.
     fields:
       id: The item's ID.
