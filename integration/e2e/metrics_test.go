@@ -25,6 +25,7 @@ var (
 	notMetricPattern = regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
 	// scrapedNamePattern matches the name of a sample or of its family, which differ for histograms and summaries.
 	scrapedNamePattern = regexp.MustCompile(`(?m)^(?:# TYPE )?(\w+)`)
+	scrapedTypePattern = regexp.MustCompile(`(?m)^# TYPE ((?:slimfaas_|http_request)\w+) (\w+)$`)
 )
 
 // kubernetesOnlyMetrics have no series in a local stack.
@@ -73,6 +74,23 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 		}
 		return nil
 	})
+	checkDocumentedMetricTypes(t, c)
+}
+
+// checkDocumentedMetricTypes compares the types on the reference page with those that the programs expose.
+func checkDocumentedMetricTypes(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
+	harness.Must(t, err)
+	for _, program := range append(c.Queues(), "edge-0", "scaler-0") {
+		text, err := scrape(c, program)
+		harness.Must(t, err)
+		for _, match := range scrapedTypePattern.FindAllStringSubmatch(text, -1) {
+			if row := fmt.Sprintf("| `%s` | %s |", match[1], match[2]); !strings.Contains(string(page), row) {
+				t.Errorf("%s exposes the %s %s, but metrics.md has no row %q", program, match[2], match[1], row)
+			}
+		}
+	}
 }
 
 func scrape(c *cluster.Cluster, program string) (string, error) {
@@ -85,18 +103,21 @@ func scrape(c *cluster.Cluster, program string) (string, error) {
 	return string(body), harness.CheckStatus(response.StatusCode, http.StatusOK, body, err)
 }
 
-// findMetricReferences maps each metric that the alerts, the dashboard or the manual name to a file that does so.
+// findMetricReferences maps each metric that the alerts, Grafana or the user pages name to a file that does so.
 func findMetricReferences(t *testing.T) map[string]string {
 	t.Helper()
 	pathByMetric := map[string]string{}
 	for _, pattern := range []string{
-		"deploy/prometheus/*.yaml", "deploy/grafana/*.json", "docs/*.md", "docs/*/*.md", "*.md",
+		"deploy/prometheus/*.yaml", "deploy/grafana/*.json", "README.md", "docs/*.md", "docs/*/*.md",
 	} {
 		paths, err := filepath.Glob("../../" + pattern)
 		if len(paths) == 0 {
 			t.Fatalf("no file matches %s: %v", pattern, err)
 		}
 		for _, path := range paths {
+			if filepath.Base(filepath.Dir(path)) == "development" {
+				continue // its examples invent metrics
+			}
 			text, err := os.ReadFile(path)
 			harness.Must(t, err)
 			for _, name := range metricNamePattern.FindAllString(string(text), -1) {

@@ -34,7 +34,7 @@ func checkAnnotations(p page, code *inventory) error {
 				continue
 			}
 			errs = append(errs, checkValues(e, parse))
-			if !s.ForJobs && e.Name != function.AnnotationSchedules { // the inventory has only the fields of objects
+			if !s.ForJobs && e.Name != function.AnnotationSchedules { // findFields handles only objects
 				errs = append(errs, checkFields(e, code))
 			}
 		}
@@ -113,10 +113,8 @@ func checkEquivalent(parse annotationParser, name, withDefault, without string) 
 // checkFields checks that the fields of a JSON annotation are described, with the defaults that the parser has.
 func checkFields(e entry, code *inventory) error {
 	var inCode, described []string
-	for name, detail := range code.surfaceFacts("annotation " + e.Name) {
-		if !strings.Contains(detail, "object") { // an object is described by its fields
-			inCode = append(inCode, e.Name+" "+name)
-		}
+	for _, path := range findFields(e.Name, code.fieldCandidates) {
+		inCode = append(inCode, e.Name+" "+path)
 	}
 	var errs []error
 	for _, field := range e.Fields {

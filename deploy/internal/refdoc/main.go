@@ -1,11 +1,12 @@
 // Command refdoc generates the reference pages for annotations, the local manifest and metrics, and the manifest's
-// JSON Schema. `make docs` runs it in the root of the repository.
+// JSON Schema. `make docs` runs it in the root of the repository, after building the programs into bin.
 //
 // The code determines what exists. annotations.yaml and manifest.yaml hold the descriptions, and generation fails
 // if a description is missing or left over, or if the parser disagrees with a default or rejects an example.
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -20,7 +21,7 @@ func main() {
 }
 
 func run(root string) error {
-	files, err := generate(root)
+	files, err := generate(context.Background(), root, filepath.Join(root, "bin"))
 	if err != nil {
 		return err
 	}
@@ -31,8 +32,8 @@ func run(root string) error {
 }
 
 // generate returns the content of each generated file by its path in the repository at root.
-func generate(root string) (map[string]string, error) {
-	code, err := scanRepository(root)
+func generate(ctx context.Context, root, binDir string) (map[string]string, error) {
+	code, err := scanRepository(ctx, root, binDir)
 	if err != nil {
 		return nil, err
 	}

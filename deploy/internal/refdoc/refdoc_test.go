@@ -25,9 +25,24 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// requireBinDir returns $SLIMFAAS_BIN, or else a directory into which it builds the programs.
+func requireBinDir(t *testing.T) string {
+	t.Helper()
+	if dir := os.Getenv("SLIMFAAS_BIN"); dir != "" {
+		return dir
+	}
+	dir := t.TempDir()
+	for _, program := range programs {
+		if err := testkit.Build(filepath.Join(dir, program), "github.com/slimfaas/slimfaas/"+program); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
 func TestGeneratedFilesAreCurrent(t *testing.T) {
 	t.Parallel()
-	files, err := generate(repositoryRoot)
+	files, err := generate(t.Context(), repositoryRoot, requireBinDir(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +56,7 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 func TestDescriptionsThatDisagreeWithTheCodeAreRejected(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	code := must(scanRepository(repositoryRoot))
+	code := must(scanRepository(t.Context(), repositoryRoot, requireBinDir(t)))
 	for _, c := range []struct{ old, replacement, want string }{
 		{"name: SlimFaas/FixPaths", "name: SlimFaas/KeepPrefix", "SlimFaas/FixPaths has no description"},
 		{"name: SlimFaas/FixPaths", "name: SlimFaas/Gone", "SlimFaas/Gone is not in the code"},

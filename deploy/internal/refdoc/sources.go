@@ -1,12 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,6 +16,7 @@ import (
 
 var (
 	annotationPattern = regexp.MustCompile(`^SlimFaas/\w+$`)
+	fieldPattern      = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9]+$`)
 	metricPattern     = regexp.MustCompile(`^(slimfaas|http_requests?)_\w*[a-z]$`)
 )
 
@@ -24,17 +25,22 @@ type inventory struct {
 	annotations []string
 	// metricHelp holds the help text of each metric, by module and name.
 	metricHelp map[string]map[string]string
-	// surface holds the lines of integration/surface/list.txt, which a test collects from the running programs.
-	surface []string
+	// fieldCandidates are the string literals of package function that could name a field of a JSON annotation.
+	fieldCandidates []string
+	// metricLabels holds the label names of each metric, by program and name.
+	metricLabels map[string]map[string]string
 }
 
-// scanRepository reads the Go sources of the programs, and the list of their public surface.
-func scanRepository(root string) (*inventory, error) {
-	list, err := os.ReadFile(filepath.Join(root, "integration/surface/list.txt"))
-	if err != nil {
-		return nil, fmt.Errorf("%w; run this in the root of the repository", err)
+// scanRepository reads the Go sources of the programs, and asks those in binDir for their metrics.
+func scanRepository(ctx context.Context, root, binDir string) (*inventory, error) {
+	code := &inventory{metricHelp: map[string]map[string]string{}, metricLabels: map[string]map[string]string{}}
+	for _, program := range programs {
+		labels, err := listMetricLabels(ctx, filepath.Join(binDir, program))
+		if err != nil {
+			return nil, err
+		}
+		code.metricLabels[program] = labels
 	}
-	code := &inventory{metricHelp: map[string]map[string]string{}, surface: strings.Split(string(list), "\n")}
 	for _, module := range []string{"edge", "queue", "scaler", "shared", "deploy"} {
 		code.metricHelp[module] = map[string]string{}
 		err := filepath.WalkDir(filepath.Join(root, module), func(path string, _ fs.DirEntry, err error) error {
@@ -54,6 +60,8 @@ func scanRepository(root string) (*inventory, error) {
 	}
 	slices.Sort(code.annotations)
 	code.annotations = slices.Compact(code.annotations)
+	slices.Sort(code.fieldCandidates)
+	code.fieldCandidates = slices.Compact(code.fieldCandidates)
 	return code, nil
 }
 
@@ -68,8 +76,12 @@ func (c *inventory) addFile(module string, file *ast.File) {
 	for node := range ast.Preorder(file) {
 		switch node := node.(type) {
 		case *ast.BasicLit:
-			if text := stringValue(node); annotationPattern.MatchString(text) {
+			text := stringValue(node)
+			if annotationPattern.MatchString(text) {
 				c.annotations = append(c.annotations, text)
+			}
+			if file.Name.Name == "function" && fieldPattern.MatchString(text) {
+				c.fieldCandidates = append(c.fieldCandidates, text)
 			}
 		case *ast.CallExpr:
 			if len(node.Args) >= 2 && strings.HasSuffix(calleeName(node), "Desc") {
@@ -117,18 +129,4 @@ func stringValue(expr ast.Expr) string {
 		}
 	}
 	return ""
-}
-
-// surfaceFacts returns the lines of the surface list that begin with prefix. Each has the form
-// "PREFIX NAME | DETAIL", and is returned as DETAIL by NAME.
-func (c *inventory) surfaceFacts(prefix string) map[string]string {
-	facts := map[string]string{}
-	for _, line := range c.surface {
-		if rest, ok := strings.CutPrefix(line, prefix+" "); ok {
-			if name, detail, ok := strings.Cut(rest, " | "); ok {
-				facts[name] = detail
-			}
-		}
-	}
-	return facts
 }

@@ -1,16 +1,18 @@
 package main
 
 import (
-	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
 const repositoryRoot = "../../.."
 
 func TestMismatchesBetweenCodeAndDescriptionsFailGeneration(t *testing.T) {
-	// This list has the route table in the format that `edge surface` prints.
-	surface, err := os.ReadFile(repositoryRoot + "/integration/surface/list.txt")
+	surface, err := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "edge"), "surface").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
