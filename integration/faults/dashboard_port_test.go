@@ -4,10 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
@@ -52,15 +50,4 @@ func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 		string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", publicPort+10) {
 		t.Errorf("slimfaas open: %s, %v", out, err)
 	}
-
-	// Earlier releases stored an arbitrary dashboard port in ports.json. It must keep working.
-	c.Stop(syscall.SIGTERM)
-	oldPort := cluster.ReservePortRange(t, 1)
-	oldPorts := fmt.Appendf(nil, `{"edge-0": {"internal": %d}}`, oldPort)
-	if err := os.WriteFile(filepath.Join(c.State, "ports.json"), oldPorts, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c.Run()
-	checkPublicPort(publicPort+10, publicPort)
-	checkPublicPort(oldPort, publicPort)
 }

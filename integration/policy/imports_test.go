@@ -86,8 +86,7 @@ var allowedImporters = map[string][]string{
 	"github.com/robfig/cron":                {"shared/cron"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/internal/cli/validate"},
 	"github.com/spf13/cobra": {
-		"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up",
-		"deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
+		"shared/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
 	},
 	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/storage/boltfile", "queue/internal/raftnode/..."},
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},

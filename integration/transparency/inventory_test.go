@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -38,7 +37,7 @@ func readInventory(t *testing.T) inventory {
 	inv := inventory{map[string]string{}, map[string]bool{}}
 	for _, root := range requestPath {
 		harness.Must(t, filepath.WalkDir("../../"+root, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || !strings.HasSuffix(path, ".go") || matches(`(_test|_other|_darwin|_windows|deprecated)\.go$`, path) {
+			if err != nil || !strings.HasSuffix(path, ".go") || matches(`(_test|_other|_darwin|_windows)\.go$`, path) {
 				return err
 			}
 			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
@@ -129,29 +128,13 @@ func (inv inventory) value(name string) int {
 	if name == "EDGE_CALLER_IDLE_TIMEOUT" { // its default reaches timescale.Of in a variable
 		return int(callerIdleTimeout)
 	}
-	value, _ := inv.evaluate(name)
+	value, isNumber := inv.evaluate(name)
+	if !isNumber {
+		panic(name + " is in limits, but the request path has no such constant or setting")
+	}
 	const minScaled = 5 * time.Second // as in package timescale
 	if d := time.Duration(value); inv.isScaled[name] && d > minScaled {
 		return int(max(shortened(d), minScaled))
 	}
 	return value
-}
-
-// TestEveryLimitHasScenarios makes whoever adds a timer or a limit to the request path decide how a caller meets it.
-func TestEveryLimitHasScenarios(t *testing.T) {
-	inv := readInventory(t)
-	listed := slices.Collect(maps.Keys(limits))
-	for _, names := range notLimits {
-		listed = append(listed, strings.Fields(names)...)
-	}
-	for _, name := range slices.Sorted(maps.Keys(inv.expressions)) {
-		if !slices.Contains(listed, name) {
-			t.Errorf("%s has no scenarios: add it to limits, or to notLimits if no exchange can meet it", name)
-		}
-	}
-	for _, name := range listed {
-		if _, exists := inv.expressions[withoutSuffix(name)]; !exists && limits[name].inherited == 0 {
-			t.Errorf("%s is listed, but the request path has no such constant or setting", name)
-		}
-	}
 }

@@ -156,11 +156,10 @@ fi`, functionPort, fx.tlsFile)},
 	return endpoints
 }
 
-// buildInterop returns the path of the program in testdata/interop. It is a module of its own because of its
-// dependencies.
+// buildInterop builds the program in the directory interop, and returns its path.
 func buildInterop(t *testing.T) string {
 	program := filepath.Join(t.TempDir(), "interop")
-	runProgram(t, 0, "env", "GOWORK=off", "go", "-C", "testdata/interop", "build", "-ldflags=-s -w", "-o", program)
+	runProgram(t, 0, "go", "build", "-ldflags=-s -w", "-o", program, "./interop")
 	return program
 }
 
