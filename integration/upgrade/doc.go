@@ -1,6 +1,5 @@
-// Package upgrade holds the tests that mix the programs of the working tree ("ours") with those of an older
-// commit (the "base commit"), as happens during a rolling upgrade or downgrade.
+// Package upgrade holds the tests that mix the programs of the working tree ("ours") with those of an earlier
+// commit (the "base commit"), as happens during a rolling upgrade or a rollback.
 //
-// `make upgrade BASE=REF` runs the tests that hold for any base commit. A test of what happens beside a release
-// without some feature names that release. `make upgrade-all` runs both kinds, and fails if a test is skipped.
+// `make upgrade` runs them against the last release, and `make upgrade BASE=REF` against a later commit.
 package upgrade

@@ -13,10 +13,7 @@ import (
 
 // A restart lets a request finish if the edge or the scaler is older.
 func TestRestartBesideOlderPrograms(t *testing.T) {
-	runWithReleaseAndBase(t, withoutOrderingKeys, testRestartBesideOlderPrograms)
-}
-
-func testRestartBesideOlderPrograms(t *testing.T, baseBinDir string) {
+	baseBinDir := requireBaseBinDir(t)
 	for _, older := range []string{"edge", "scaler"} {
 		t.Run(older, func(t *testing.T) {
 			records := harness.NewRecords(t)
@@ -44,12 +41,12 @@ func testRestartBesideOlderPrograms(t *testing.T, baseBinDir string) {
 	}
 }
 
-// The sleep command works with an older edge, which may not know that a sleep ends at the next call.
+// The sleep command works with an older edge.
 func TestSleepCommandBesideOlderEdge(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{
 		Queues:    1,
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "api"}),
-		Prelude:   map[string]string{"edge": fmt.Sprintf(`exec '%s/edge' "$@"`, baseCommit.binDir(t))},
+		Prelude:   map[string]string{"edge": fmt.Sprintf(`exec '%s/edge' "$@"`, requireBaseBinDir(t))},
 	})
 	call := func() {
 		status, body, err := c.Get(0, "/function/api/")

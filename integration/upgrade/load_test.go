@@ -26,7 +26,6 @@ type upgradeLoad struct {
 	callLedger, runLedger history.Ledger // async calls, and runs of the job "write"
 	stop                  chan struct{}
 	clients               sync.WaitGroup
-	supportsJobs          bool // false if the base commit predates jobs
 	scheduleCount         int
 	startedAt             time.Time
 
@@ -54,17 +53,17 @@ func newUpgradeLoad(t *testing.T) *upgradeLoad {
 	return &upgradeLoad{t: t, rec: harness.NewRecords(t), runLog: harness.NewRunLog(t), stop: make(chan struct{})}
 }
 
-func (l *upgradeLoad) functionsYAML() string {
+func (l *upgradeLoad) functions() []harness.Function {
 	highConcurrency := map[string]string{
 		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 	}
 	shortIdleTimeout := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: highConcurrency},
-		harness.Function{Name: "told", Annotations: highConcurrency},
-		harness.Function{Name: "awake", Annotations: highConcurrency}, harness.Function{
-			Name:        "naps",
-			Annotations: shortIdleTimeout,
-		})
+	return []harness.Function{
+		{Name: "work", Annotations: highConcurrency},
+		{Name: "told", Annotations: highConcurrency},
+		{Name: "awake", Annotations: highConcurrency},
+		{Name: "naps", Annotations: shortIdleTimeout},
+	}
 }
 
 // jobsYAML returns two jobs. A run of "write" logs its first argument, sleeps for as many seconds as its
@@ -116,14 +115,7 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 	l.startClient(2500*time.Millisecond, func(int) {
 		l.send(client, http.MethodGet, balancer.URL()+"/function/naps/", http.StatusOK)
 	})
-	l.supportsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
-		status, body, err := c.Get(0, "/job/write")
-		return harness.CheckStatus(status, http.StatusOK, body, err)
-	}) == nil
-	if !l.supportsJobs {
-		l.t.Log("the base commit does not support jobs: none are run")
-		return
-	}
+	harness.JobClient{T: l.t, Cluster: c}.WaitForJob("write")
 	for clientID := range 2 {
 		l.startClient(400*time.Millisecond, func(n int) { l.submitRun(fmt.Sprintf("%d-%d", clientID, n), n%4) })
 	}
@@ -216,9 +208,6 @@ func (l *upgradeLoad) submitRun(key string, seconds int) {
 // scheduleRun creates a schedule that is due immediately.
 func (l *upgradeLoad) scheduleRun(key string) {
 	l.t.Helper()
-	if !l.supportsJobs {
-		return
-	}
 	cron, activeSince := harness.ScheduleDueNow()
 	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", harness.JSONHeader,
 		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, cron, activeSince, key))
@@ -246,9 +235,7 @@ func (l *upgradeLoad) stopAndVerify() {
 	}
 	l.t.Logf("%d calls, %d of them ended with their edge's connection, the slowest took %v",
 		l.sentCount, expectedFailures, l.maxLatency.Round(time.Millisecond))
-	if l.supportsJobs {
-		l.verifyRuns()
-	}
+	l.verifyRuns()
 }
 
 // isExpectedFailure reports whether the call got no response while an edge was being replaced.

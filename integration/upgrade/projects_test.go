@@ -18,10 +18,7 @@ import (
 )
 
 func TestProjectsKeepNamesURLsAndCalls(t *testing.T) {
-	runWithReleaseAndBase(t, withoutScheduledCalls, testProjectsKeepNamesURLsAndCalls)
-}
-
-func testProjectsKeepNamesURLsAndCalls(t *testing.T, baseBinDir string) {
+	baseBinDir := requireBaseBinDir(t)
 	testnet.OccupyDefaultPorts(t)
 	root := t.TempDir()
 	run := func(binDir, project string, args ...string) string {
@@ -77,7 +74,7 @@ func testProjectsKeepNamesURLsAndCalls(t *testing.T, baseBinDir string) {
 }
 
 func TestTakenPortIsRefusedOnAStackOfTheBaseCommit(t *testing.T) {
-	baseBinDir := baseCommit.binDir(t)
+	baseBinDir := requireBaseBinDir(t)
 	testnet.OccupyDefaultPorts(t)
 	root := t.TempDir()
 	run := func(binDir, project string, wantCode int, args ...string) string {

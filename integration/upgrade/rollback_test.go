@@ -1,7 +1,7 @@
 package upgrade
 
 import (
-	"bytes"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -10,13 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// TestRollbackRecipes follows "Roll back" in docs/operations/upgrade.md with the base commit's queue. The recipe for
-// 175a176 that needs no backup is in TestDowngradeAfterDroppingStatistics.
+// TestRollbackRecipes follows "Roll back" in docs/operations/upgrade.md with the base commit's queue.
 func TestRollbackRecipes(t *testing.T) {
 	t.Run("unfinished upgrade", func(t *testing.T) {
 		r := startRollback(t, 3)
@@ -24,18 +24,15 @@ func TestRollbackRecipes(t *testing.T) {
 		r.Stop(syscall.SIGTERM)
 		r.Run()
 		r.admin.MustRun("transfer", "--to", "queue-0")
-		r.writeNewEntries(r.baseHas(`env:"STREAM_BYTES"`))
+		r.writeNewEntries()
 		r.binaries.Use(r.oldQueue, r.Queues()...)
 		r.Stop(syscall.SIGTERM)
 		r.runAndCheck()
 	})
 	t.Run("no backup", func(t *testing.T) {
 		r := startRollback(t, 1)
-		if !r.baseHas("ordered_accept") {
-			t.Skip("the manual has no such recipe for a version without ordering keys")
-		}
 		r.upgradeNode()
-		r.writeNewEntries(true)
+		r.writeNewEntries()
 		r.binaries.Use(r.oldQueue, r.Queues()...)
 		r.Stop(syscall.SIGTERM)
 		r.runAndCheck()
@@ -45,17 +42,14 @@ func TestRollbackRecipes(t *testing.T) {
 		r.runOldQueue("backup", r.backup)
 		inBackup := r.stored
 		r.upgradeNode()
-		r.writeNewEntries(true)
+		r.writeNewEntries()
 		r.stored = inBackup
 		r.restoreWithOldQueue()
 	})
 	t.Run("backup of the new version", func(t *testing.T) {
 		r := startRollback(t, 1)
-		if !r.baseHas(`env:"STATS_BYTES"`) {
-			t.Skip("the manual has no such recipe for a version without statistics")
-		}
 		r.upgradeNode()
-		r.writeNewEntries(r.baseHas(`env:"STREAM_BYTES"`))
+		r.writeNewEntries()
 		harness.DataClient{T: t, Cluster: r.Cluster}.WriteWithRetry("POST sets/a/incr?ttl=3600000&ttlMode=create", "")
 		r.stored = append(r.stored, [2]string{"/data/sets?prefix=a", `"id":"a"`})
 		waitForBodyContaining(r.Cluster, "/history/work", `"Total"`)
@@ -83,7 +77,7 @@ type rollback struct {
 func startRollback(t *testing.T, nodeCount int) *rollback {
 	r := &rollback{
 		t:        t,
-		oldQueue: filepath.Join(baseCommit.binDir(t), "queue"),
+		oldQueue: filepath.Join(requireBaseBinDir(t), "queue"),
 		binaries: harness.NewQueueBinarySelector(t),
 		backup:   filepath.Join(t.TempDir(), "backup"),
 	}
@@ -109,12 +103,6 @@ func startRollback(t *testing.T, nodeCount int) *rollback {
 	return r
 }
 
-func (r *rollback) baseHas(marker string) bool {
-	program, err := os.ReadFile(r.oldQueue)
-	harness.Must(r.t, err)
-	return bytes.Contains(program, []byte(marker))
-}
-
 func (r *rollback) upgradeNode() {
 	r.binaries.Use("", "queue-0")
 	r.Stop(syscall.SIGTERM)
@@ -126,17 +114,15 @@ func (r *rollback) storeDelayedCall() {
 }
 
 // writeNewEntries uses the features for which newer versions write newer log entries.
-func (r *rollback) writeNewEntries(withStreams bool) {
+func (r *rollback) writeNewEntries() {
 	r.storeDelayedCall()
 	client := harness.HostClient{T: r.t, Cluster: r.Cluster}
 	failed := client.Expect(202, "POST /async-function/work/fail")
 	harness.WaitForCallState(r.Cluster, failed, "Dead")
 	r.stored = append(r.stored, [2]string{"/async-calls/" + failed, "Dead"})
-	if withStreams {
-		stream := harness.StreamClient{T: r.t, Cluster: r.Cluster, Stream: "orders"}
-		id := stream.PublishWithHeader(http.Header{"Idempotency-Key": {"once"}}, []byte("order"))
-		r.stored = append(r.stored, [2]string{stream.Path("/messages"), id})
-	}
+	stream := harness.StreamClient{T: r.t, Cluster: r.Cluster, Stream: "orders"}
+	id := stream.PublishWithHeader(http.Header{"Idempotency-Key": {"once"}}, []byte("order"))
+	r.stored = append(r.stored, [2]string{stream.Path("/messages"), id})
 }
 
 func (r *rollback) runOldQueue(args ...string) {
@@ -154,12 +140,7 @@ func (r *rollback) restoreWithOldQueue() {
 }
 
 func (r *rollback) restoreStoppedNode() {
-	if r.baseHas("move-aside") {
-		r.runOldQueue("restore", "--move-aside", r.backup)
-	} else {
-		harness.Must(r.t, os.Rename(filepath.Join(r.State, "queue-0"), filepath.Join(r.t.TempDir(), "moved")))
-		r.runOldQueue("restore", r.backup)
-	}
+	r.runOldQueue("restore", "--move-aside", r.backup)
 	r.binaries.Use(r.oldQueue, "queue-0")
 	r.runAndCheck()
 	r.upgradeNode() // a second attempt at the upgrade
@@ -176,4 +157,14 @@ func (r *rollback) checkStored() {
 		waitForBodyContaining(r.Cluster, item[0], item[1])
 	}
 	harness.WaitForCallState(r.Cluster, harness.EnqueueWork(r.Cluster, "", ""), "Succeeded")
+}
+
+func waitForBodyContaining(c *cluster.Cluster, path, text string) {
+	c.Eventually(30*time.Second, path+" has "+text, func() error {
+		_, body, err := c.Get(0, path)
+		if err == nil && !strings.Contains(string(body), text) {
+			err = fmt.Errorf("%w: %.500s", harness.ErrConditionNotMet, body)
+		}
+		return err
+	})
 }

@@ -4,11 +4,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
@@ -20,10 +17,7 @@ import (
 // TestWorkerNameRulesWorkDuringUpgrade exercises the rules for worker names while a queue node of the base
 // commit is a member, and compares the nodes' state hashes.
 func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
-	runWithReleaseAndBase(t, withoutStreams, testWorkerNameRulesWorkDuringUpgrade)
-}
-
-func testWorkerNameRulesWorkDuringUpgrade(t *testing.T, baseBinDir string) {
+	baseBinDir := requireBaseBinDir(t)
 	u := upgrader{t: t, markerDir: t.TempDir()}
 	for _, name := range []string{"edge-0", "queue-1", "queue-2", "scaler-0"} {
 		harness.Must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
@@ -61,8 +55,7 @@ func testWorkerNameRulesWorkDuringUpgrade(t *testing.T, baseBinDir string) {
 	w.ExpectRejection(dialin.Config{URL: w.RoundRobinURLs(0), Name: "absent"}, "still stored")
 	u.c.WaitForAgreement(time.Minute)
 
-	// With the older node as leader, our scaler gets complete lists of workers instead of only the changes,
-	// and our edge's registrations have a field that the leader does not know.
+	// Our edge and scaler also work with the older node as leader.
 	makeLeader("queue-0")
 	partnerURL := w.WorkerURL(0) + "?key=" + harness.PartnerAPIKey
 	w.StartWorker(dialin.Config{
@@ -76,48 +69,4 @@ func testWorkerNameRulesWorkDuringUpgrade(t *testing.T, baseBinDir string) {
 	u.upgradeProcess("queue", "queue-0")
 	w.WaitForDepartedNames("reports-late", "reports-live")
 	u.c.WaitForAgreement(time.Minute)
-}
-
-// While an edge or a queue node of a release without workers is running, workers are closed with code 1013
-// (try again later), and calls are unaffected.
-func TestWorkersWaitForUpgrade(t *testing.T) {
-	baseBinDir := withoutData.binDir(t)
-	for _, lastUpgraded := range []string{"edge-1", "queue-0", "scaler-0"} {
-		t.Run(lastUpgraded, func(t *testing.T) {
-			u := upgrader{t: t, markerDir: t.TempDir()}
-			for _, name := range []string{"edge-0", "edge-1", "queue-0", "queue-1", "queue-2", "scaler-0"} {
-				if name != lastUpgraded {
-					harness.Must(t, os.WriteFile(u.markerDir+"/"+name, nil, 0o600))
-				}
-			}
-			u.c = cluster.Start(t, cluster.Options{
-				Edges:     2,
-				Programs:  baseBinDir,
-				Prelude:   u.preExecScripts(),
-				Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
-			})
-			w := harness.WorkerCluster{T: t, Cluster: u.c}
-			u.c.Eventually(harness.WorkerTimeout, "the queue knows edge-1", func() error {
-				if !strings.Contains(u.c.Log("edge-1"), "session with the queue") {
-					return harness.ErrConditionNotMet
-				}
-				return nil
-			})
-			worker := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "early", Sync: harness.EchoHandler})
-			h := w.WaitForWorker(worker, "the worker is asked to wait", func(h dialin.History) bool {
-				return len(h.Closes) > 2 || h.Connected
-			})
-			if h.Connected || h.Registered > 0 || h.Closes[0] != websocket.CloseTryAgainLater {
-				t.Fatalf("beside an older %s: %+v", lastUpgraded, h)
-			}
-			for edge := range 2 {
-				w.ExpectStatus(edge, http.MethodGet, "/function/work/", nil, 200)
-				w.WaitForCallState(w.Enqueue(edge, "work/", nil), "Succeeded")
-			}
-			program, _, _ := strings.Cut(lastUpgraded, "-")
-			u.upgradeProcess(program, lastUpgraded)
-			w.WaitForReadyWorkers("early", harness.Exactly(1))
-			w.ExpectStatus(1, http.MethodGet, "/function/early/", nil, 200)
-		})
-	}
 }

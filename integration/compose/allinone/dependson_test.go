@@ -35,7 +35,7 @@ func isCompose1(t *testing.T) bool {
 func skipOnCompose1(t *testing.T) {
 	t.Helper()
 	if isCompose1(t) {
-		t.Skip("it needs Compose 2 or later: run .ci/run e2e-compose, or make e2e-compose-v5")
+		t.Skip("it needs Compose 2 or later: run .ci/run e2e-compose")
 	}
 }
 

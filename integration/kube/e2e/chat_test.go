@@ -39,7 +39,7 @@ func TestChatClientsMissNoEvent(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
 	const clients = 30
-	chat := installChat(t, "chat", "dev")
+	chat := installChat(t, "chat")
 	stopPublishing := chat.publish()
 	ctx, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
@@ -87,34 +87,7 @@ func TestChatClientsMissNoEvent(t *testing.T) {
 		len(chat.events), total, clients, received, missed)
 }
 
-// TestEventsDoNotProlongDrain measures the time from a scale-in to its stop request, under ten events a second.
-// E2E_TAG_WITHOUT_DRAIN_EVENTS is the image tag of a release that sends no events to a draining replica.
-func TestEventsDoNotProlongDrain(t *testing.T) {
-	skipIfShort(t)
-	requireCluster(t)
-	olderTag := os.Getenv("E2E_TAG_WITHOUT_DRAIN_EVENTS")
-	if olderTag == "" {
-		t.Skip("runs with make e2e-kube-full")
-	}
-	medians := map[string]time.Duration{}
-	for _, tag := range []string{olderTag, "dev"} {
-		t.Run(tag, func(t *testing.T) {
-			chat := installChat(t, "drain-"+tag, tag)
-			defer chat.publish()()
-			var drains []time.Duration
-			for range 5 {
-				chat.scaleTo(3)
-				chat.scaleTo(2)
-				drains = append(drains, chat.lastDrainDuration())
-			}
-			t.Logf("drains of %s: %v", tag, drains)
-			medians[tag] = percentile(drains, 50)
-		})
-	}
-	checkDuration(t, "drain under ten events a second, median of 5", medians["dev"], medians[olderTag]+time.Second)
-}
-
-func installChat(t *testing.T, namespace, tag string) *chatInstallation {
+func installChat(t *testing.T, namespace string) *chatInstallation {
 	t.Helper()
 	dir := t.TempDir()
 	source, err := filepath.Abs("../../../deploy/kubernetes")
@@ -125,17 +98,13 @@ func installChat(t *testing.T, namespace, tag string) *chatInstallation {
 		err = os.WriteFile(filepath.Join(dir, "kustomization.yaml"), fmt.Appendf(nil, `namespace: %[1]s
 resources: [%[2]s/overlays/single-node]
 replicas: [{name: slimfaas-edge, count: 2}]
-images:
-  - {name: slimfaas/edge, newTag: %[3]q}
-  - {name: slimfaas/queue, newTag: %[3]q}
-  - {name: slimfaas/scaler, newTag: %[3]q}
 patches:
   - target: {kind: Service, name: slimfaas-nodeport}
     patch: '{"$patch": "delete", "kind": "any", "metadata": {"name": "any"}}'
   - target: {kind: Deployment, name: slimfaas-scaler}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: SCALER_DRAIN_TIMEOUT, value: 5s}}
-`, namespace, source, tag), 0o600)
+`, namespace, source), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -190,25 +159,6 @@ func (c *chatInstallation) awaitReplicas(want int) {
 		}
 		return nil
 	})
-}
-
-// lastDrainDuration returns the time from the start of the latest drain to its stop request, by the scaler's log.
-func (c *chatInstallation) lastDrainDuration() time.Duration {
-	c.t.Helper()
-	loggedAt := map[string]time.Time{}
-	for line := range strings.Lines(kubectl(c.t, "logs", "-n", c.namespace, "deploy/slimfaas-scaler")) {
-		var entry struct {
-			Time time.Time
-			Msg  string
-		}
-		if json.Unmarshal([]byte(line), &entry) == nil {
-			loggedAt[entry.Msg] = entry.Time
-		}
-	}
-	if loggedAt["draining"].IsZero() || loggedAt["scaling"].Before(loggedAt["draining"]) {
-		c.t.Fatalf("the scaler logged %v, want a drain and then a stop request", loggedAt)
-	}
-	return loggedAt["scaling"].Sub(loggedAt["draining"])
 }
 
 // publish publishes ten events a second, through each edge in turn, until stop is called.

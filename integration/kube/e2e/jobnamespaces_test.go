@@ -11,16 +11,15 @@ import (
 	"time"
 )
 
-// TestJobsStayInTheirNamespace follows the runs and schedules of two namespaces with the same jobs through an upgrade,
-// the creation of namesakes and their deletion. E2E_TAG_WITHOUT_JOB_NAMESPACES is the image tag to upgrade from.
+// TestJobsStayInTheirNamespace follows the runs and schedules of two namespaces with the same jobs through the creation
+// of namesakes and their deletion.
 func TestJobsStayInTheirNamespace(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
 	if os.Getenv("E2E_CLUSTER_DIR") == "" {
 		t.Skip("needs a second NodePort of the local cluster")
 	}
-	olderTag := os.Getenv("E2E_TAG_WITHOUT_JOB_NAMESPACES")
-	installForJobNamespaces(t, cmp.Or(olderTag, "dev"))
+	installForJobNamespaces(t)
 	annotate := func(manifest, annotation string) string {
 		return strings.Replace(manifest, "SlimFaas/DefaultVisibility: Public", annotation, 1)
 	}
@@ -35,18 +34,6 @@ func TestJobsStayInTheirNamespace(t *testing.T) {
 	created := awaitJobResponse(t, "POST /job-schedules/backup", prodSchedule, 201, "")
 	runName := waitForJobState(t, publicURL(), "backup", running, "Running").Name
 	awaitKubeJobs(t, "job=migrate", "jobs-prod")
-
-	if olderTag != "" {
-		for _, workload := range []string{
-			"deployment/slimfaas-scaler", "deployment/slimfaas-edge", "statefulset/slimfaas-queue",
-		} {
-			awaitJobResponse(t, "GET /job/backup.jobs-prod", "", 400, "")
-			_, program, _ := strings.Cut(workload, "-")
-			kubectl(t, "set", "image", "-n", "jobs-system", workload, program+"=slimfaas/"+program+":dev")
-			kubectl(t, "rollout", "status", "-n", "jobs-system", workload, "--timeout=300s")
-			awaitJobResponse(t, "GET /job/backup", "", 200, queued)
-		}
-	}
 	awaitJobResponse(t, "GET /job/backup.jobs-prod", "", 200, queued)
 	awaitJobResponse(t, "GET /jobs/status", "", 200, `"Name":"backup"`)
 
@@ -88,7 +75,7 @@ func TestJobsStayInTheirNamespace(t *testing.T) {
 }
 
 // installForJobNamespaces installs a second SlimFaas, which watches jobs-dev and jobs-prod, and points publicURL at it.
-func installForJobNamespaces(t *testing.T, tag string) {
+func installForJobNamespaces(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
 	source, err := filepath.Abs("../../../deploy/kubernetes")
@@ -98,10 +85,6 @@ func installForJobNamespaces(t *testing.T, tag string) {
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, "kustomization.yaml"), fmt.Appendf(nil, `namespace: jobs-system
 resources: [%[1]s/overlays/single-node]
-images:
-  - {name: slimfaas/edge, newTag: %[2]q}
-  - {name: slimfaas/queue, newTag: %[2]q}
-  - {name: slimfaas/scaler, newTag: %[2]q}
 patches:
   - target: {kind: Service, name: slimfaas-nodeport}
     patch: '[{"op": "replace", "path": "/spec/ports/0/nodePort", "value": 30086}]'
@@ -110,7 +93,7 @@ patches:
       - op: add
         path: /spec/template/spec/containers/0/env/-
         value: {name: SCALER_NAMESPACES, value: "jobs-dev,jobs-prod"}
-`, source, tag), 0o600)
+`, source), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -75,7 +75,7 @@ func applyManifest(t *testing.T, manifest string) {
 // this module does not depend.
 func enforcesLimits() bool { return isFullRun() || os.Getenv("SLIMFAAS_LIMITS") != "" }
 
-// skipIfShort leaves a test out of the gate.
+// skipIfShort leaves a test out of `.ci/run slow`.
 func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

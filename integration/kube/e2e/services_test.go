@@ -2,12 +2,10 @@ package e2e
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -52,7 +50,6 @@ func TestExistingServicesWakeAnApplication(t *testing.T) {
 		{"the Services are moved", app.moveServices},
 		{"one call wakes all tiers", app.wakeByOneCall},
 		{"calls succeed while edges roll and the leader is killed", app.rollEdgesUnderLoad},
-		{"an older edge gets no traffic", app.addOlderEdge},
 		{"only admitted callers reach Redis", app.callRedisFromOutside},
 		{"a selector takes the Service back", app.restoreSelectors},
 	} {
@@ -277,41 +274,6 @@ func (a *threeTiers) rollEdgesUnderLoad(t *testing.T) {
 			t.Errorf("the edge ports changed from %v to %v", portsBefore, ports)
 		}
 	}
-}
-
-func (a *threeTiers) addOlderEdge(t *testing.T) {
-	binary := os.Getenv("E2E_OLDER_EDGE")
-	if binary == "" {
-		t.Skip("runs with make e2e-kube-full, which builds the last release")
-	}
-	err := cluster.PushImage(t.Context(), "slimfaas/edge:older", binary)
-	if err != nil {
-		t.Fatal(err)
-	}
-	newAPIClient(t).watch(t, "/apis/discovery.k8s.io/v1/namespaces/"+appNamespace+"/endpointslices?watch=1",
-		func(_ time.Time, _ string, slice json.RawMessage) {
-			if strings.Contains(string(slice), "older-edge") {
-				t.Errorf("a slice lists the older edge: %s", slice)
-			}
-		})
-	pod := strings.NewReplacer(
-		`{"metadata":{`, `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"older-edge",`, "edge:dev", "edge:older",
-	).Replace(inRouting(t, "get", "deployment", "slimfaas-edge", "-o", "jsonpath={.spec.template}"))
-	_, err = tryKubectl(t.Context(), pod, "create", "-n", routingNamespace, "-f", "-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	inRouting(t, "wait", "--for=condition=Ready", "pod/older-edge", "--timeout=120s")
-	// Once a later edge is in the slices, the scalers have also seen the older one.
-	inRouting(t, "scale", "deployment/slimfaas-edge", "--replicas=3")
-	inRouting(t, "rollout", "status", "deployment/slimfaas-edge", "--timeout=120s")
-	routedPorts(t, currentEdges(t))
-	for range 30 {
-		if err := a.call(); err != nil {
-			t.Error(err)
-		}
-	}
-	inRouting(t, "delete", "pod", "older-edge")
 }
 
 // callRedisFromOutside connects from the node, which is an external caller.

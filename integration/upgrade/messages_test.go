@@ -1,0 +1,89 @@
+package upgrade
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// messageLoad publishes to a stream during an upgrade. Its subscribers are a function, a worker, and a function that is
+// paused throughout. Programs announce to each other that they support these features, so a release that stops
+// announcing one would have its pauses refused and its messages held back.
+type messageLoad struct {
+	t                        *testing.T
+	awake, paused, connected harness.Subscriber
+
+	c          *cluster.Cluster
+	orders     harness.StreamClient
+	publishers *harness.StreamLoad
+}
+
+func (l *messageLoad) functions() []harness.Function {
+	return []harness.Function{
+		l.awake.Function(l.t, "subscriber", "SubscribeStream", "orders"),
+		l.paused.Function(l.t, "paused", "SubscribeStream", "orders"),
+		{Name: "switched"},
+	}
+}
+
+func (l *messageLoad) start(c *cluster.Cluster) {
+	l.c = c
+	workers := harness.WorkerCluster{T: l.t, Cluster: c}
+	workers.StartWorker(dialin.Config{
+		URL:           workers.RoundRobinURLs(0, 1),
+		Name:          "worker",
+		Pause:         200 * time.Millisecond,
+		Async:         l.connected.HandleWorkerCall,
+		Configuration: `{"subscribeStreams":[{"name":"orders"}]}`,
+	})
+	l.orders = harness.StreamClient{T: l.t, Cluster: c, Stream: "orders"}
+	l.orders.WaitForSubscribers("subscriber", "paused", "worker")
+	l.awaitNoContent(0, http.MethodPut, "/pause/paused")
+	l.publishers = l.orders.StartLoad(2, 2, 100*time.Millisecond)
+}
+
+// checkProgress checks that the current mix of programs delivers new messages, and accepts a pause at each edge.
+func (l *messageLoad) checkProgress() {
+	l.t.Helper()
+	l.publishers.WaitForMore(5)
+	latest := l.publishers.LatestAccepted()
+	l.orders.WaitForAcknowledged("subscriber", latest)
+	l.orders.WaitForAcknowledged("worker", latest)
+	for edge := range 2 {
+		l.awaitNoContent(edge, http.MethodPut, "/pause/switched")
+		l.awaitNoContent(edge, http.MethodDelete, "/pause/switched")
+	}
+}
+
+// stopAndVerify checks that the pause has held, and that each subscriber gets every message.
+func (l *messageLoad) stopAndVerify() {
+	l.t.Helper()
+	l.publishers.Stop()
+	if got := len(l.paused.Deliveries()); got > 0 {
+		l.t.Errorf("the paused function got %d messages, want none", got)
+	}
+	l.awaitNoContent(0, http.MethodDelete, "/pause/paused")
+	latest := l.orders.Latest()
+	for name, subscriber := range map[string]*harness.Subscriber{
+		"subscriber": &l.awake,
+		"paused":     &l.paused,
+		"worker":     &l.connected,
+	} {
+		l.orders.WaitForAcknowledged(name, latest)
+		subscriber.Deliveries().Processed("orders").ExpectRange(l.t, name, 1, latest)
+		l.publishers.CheckContent(name, subscriber.Deliveries())
+	}
+	l.t.Logf("%d messages reached all three subscribers", latest)
+}
+
+func (l *messageLoad) awaitNoContent(edge int, method, path string) {
+	l.t.Helper()
+	l.c.Eventually(30*time.Second, method+" "+path+" succeeds", func() error {
+		status, body, err := l.c.Do(edge, method, path, nil, nil)
+		return harness.CheckStatus(status, http.StatusNoContent, body, err)
+	})
+}
