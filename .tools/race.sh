@@ -4,11 +4,12 @@
 #
 # The detector needs cgo, so a C compiler with the C library's headers. Only a program that was built and has run shows all of that.
 set -euo pipefail
+go=$(go env GOROOT)/bin/go # the one that the workspace uses
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-printf 'module probe\ngo 1.21\n' >"$dir/go.mod"
+printf 'module probe\n' >"$dir/go.mod"
 printf 'package main\nfunc main() {}\n' >"$dir/main.go"
-works() { (cd "$dir" && env GOWORK=off GOFLAGS= "$@" go build -race -trimpath -o probe . && ./probe) 2>"$dir/why"; }
+works() { (cd "$dir" && env GOWORK=off GOFLAGS= "$@" "$go" build -race -trimpath -o probe . && ./probe) 2>"$dir/why"; }
 
 if works; then
   echo "-race"

@@ -65,7 +65,7 @@ COPY LICENSE* bin/demo-functio[n] /
 
 # --- From source.
 
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 ARG VERSION=dev

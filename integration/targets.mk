@@ -1,6 +1,6 @@
 # Targets for unit tests and for tests of the real programs. The root Makefile includes this file.
 results = grep --line-buffered -vE '^(=== |\?)'
-# SHORT=1 selects the part of the web, Compose and Kubernetes suites that the gate runs.
+# SHORT=1 selects the part of the web, Compose and Kubernetes suites that `.ci/run slow` runs.
 short = $(if $(SHORT),-test.short)
 
 # Without a C compiler there is no race detector, and the tests run without the detector.
@@ -9,14 +9,9 @@ bin/race/detector: check-go FORCE
 race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
 # By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
 race_env = GORACE=atexit_sleep_ms=0
-# Go 1.26's race detector can crash when two timers of a synctest bubble fire at once (golang/go#78156). The programs
-# use the same Go as the unit tests, so that their packages are compiled only once with the detector.
-race_go =
-race_build_env = $(race_go) $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
-.PHONY: check-race-go build-race
-check-race-go: bin/race/detector
-	@$(race_go) .tools/check-go.sh
-build-race: check-race-go ## build the programs with the race detector into bin/race
+race_build_env = $(race_env) $(if $(race),CGO_ENABLED=1) $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
+.PHONY: build-race
+build-race: bin/race/detector ## build the programs with the race detector into bin/race
 	@$(foreach p,$(PROGRAMS),echo "building bin/race/$(p)" && \
 	  $(race_build_env) go build $(race) -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
@@ -24,22 +19,16 @@ build-race: check-race-go ## build the programs with the race detector into bin/
 # tests are compiled first, and the packages with real processes run one at a time.
 compile_tests = GOGC=400 go list -export -test -deps $(1) >/dev/null
 
-.PHONY: unit unit-short unit-plain unit-race unit-portable cross
+.PHONY: unit-short unit-race unit-portable cross
 unit_packages := ./queue/... ./edge/... ./scaler/... ./deploy/... ./shared/...
 # Most tests wait more than they compute, so more run in parallel than there are cores.
 # Linking takes as long as testing, and GOGC shortens it.
 unit_test = SLIMFAAS_BIN=$(root)/bin GOGC=400 go test -exec 'env -u GOGC' -ldflags="-s -w" -timeout 30m -p 3 -parallel 6
-# tests_using prints the arguments of go test that select the unit tests that use one of the given functions.
-tests_using = go run ./integration/internal/testcalls/find $(1) $(unit_packages)
-unit: unit-race unit-plain ## run all unit tests, with the race detector unless they skip it
 unit-short:
 	@echo "testing the packages"
 	@$(call compile_tests,$(unit_packages))
 	@$(unit_test) -short $(unit_packages)
-unit-plain: build
-	@echo "testing what the race detector skips"
-	@tests=$$($(call tests_using,testkit.SkipUnderRace)) && $(unit_test) $$tests
-unit-race: build check-race-go
+unit-race: build bin/race/detector
 	@echo "testing the packages: on a new machine compiling them takes some minutes"
 	@$(race_build_env) $(call compile_tests,$(race) $(unit_packages))
 	@$(race_build_env) $(unit_test) $(race) $(unit_packages)
@@ -55,64 +44,58 @@ unit-portable: ## run the short tests of the packages that need no sockets or pr
 	@go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(unit_packages) | cut -d / -f 4- | \
 	  grep -vxFf $(portable_list) | sed 's/^/  /'
 cross: ## check that everything compiles for macOS and for Linux on arm64, and that the portable tests are portable
-	@for os in darwin linux; do for m in $(MODULES) $(SEPARATE_MODULES) integration/kube/helm; do \
+	@for os in darwin linux; do for m in $(MODULES) deploy/release integration/kube/helm; do \
 	  echo "== $$os/arm64 $$m"; work=off; case " $(MODULES) " in *" $$m "*) work= ;; esac; \
 	  (cd $$m && GOWORK=$$work GOOS=$$os GOARCH=arm64 go vet -tags bench,compose,pages,timing ./...); \
 	done; done
 	@$(MAKE) --no-print-directory unit-portable TEST_EXEC=integration/portable/check.sh
 
-.PHONY: smoke smoke-arm64 integration integration-quick integration-race integration-long manual race no-race
-# The directory selects the suite. A directory that no list names is one of the quick ones.
-smoke_dirs := policy surface smoke
-race_dirs  := clients e2e
+.PHONY: smoke smoke-arm64 no-race e2e manual test-race integration-race test-long
+# The directory selects the suite. A directory that no list names belongs to no-race.
+smoke_dirs := policy smoke
+e2e_dirs   := clients e2e
 long_dirs  := faults install servers
-own_target_dirs := manual transparency upgrade
-quick_packages = $$(go list ./... | grep -v $(patsubst %,-e '/%$$',$(smoke_dirs) $(race_dirs) $(long_dirs) $(own_target_dirs)))
+own_target_dirs := apps kube/e2e manual transparency upgrade web
+other_packages = $$(go list ./... | grep -v $(patsubst %,-e '/integration/%$$',$(smoke_dirs) $(e2e_dirs) $(long_dirs) $(own_target_dirs)))
+# The packages with tests that call testkit.SkipUnderRace.
+no_race_packages := ./queue/internal/{app,dispatch,fsm,fsm/job,fsm/stats,fsm/stream,storage/statestore,storage/wal} \
+  ./scaler/internal/decide/... ./shared/{function,socket}
 # CLUSTERS bounds the number of stacks. A test that waits for one counts against -parallel, so that limit is higher.
 processes = CLUSTERS=$(or $(CLUSTERS),4) go test -ldflags="-s -w" -p 1 -parallel 128 -count=1 -timeout 45m
 smoke: build
 	@echo "testing real processes"
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(smoke_dirs:%=./%)
 smoke-arm64: build ## run the smoke test of each main feature on the programs for Linux on arm64, under QEMU
-	@$(MAKE) --no-print-directory programs PLATFORM=linux/arm64
+	@$(MAKE) --no-print-directory build PLATFORM=linux/arm64
 	@integration/smoke/emulate.sh qemu-aarch64 bin/linux-arm64/bin bin/local bin/linux-arm64/emulated
 	@cd integration && SLIMFAAS_BIN=$(root)/bin/linux-arm64/emulated $(processes) ./smoke
-integration-quick: build
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(quick_packages)
-integration-race: build-race
-	@echo "testing real processes"
-	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(race_dirs:%=./%)
-race: unit-race integration-race ## run the unit and end-to-end tests with the race detector
-no-race: unit-plain integration-quick ## run the unit tests that skip the race detector, and the quick integration tests
+no-race: build ## run the unit tests that skip the race detector, and the tests of stored data and of the OpenAPI document
+	@$(unit_test) $(no_race_packages)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(other_packages)
+e2e: build ## run the end-to-end tests; CLUSTERS=n runs n stacks at once
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(e2e_dirs:%=./%)
 manual: build ## run the examples in README.md and docs/
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./manual
-integration-long: build
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(long_dirs:%=./%)
-integration: build-race ## run the short and long tests with the race detector; CLUSTERS=n runs n stacks at once
+test-race: unit-race integration-race ## run all unit and end-to-end tests with the race detector
+integration-race: build-race
 	@echo "testing real processes"
-	@cd integration && $(race_build_env) SLIMFAAS_BIN=$(root)/bin/race \
-	  go test $(race) -p 1 -parallel 128 -count=1 -timeout 1h ./...
+	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(e2e_dirs:%=./%)
+test-long: build ## run the fault tests, and those of installed programs and real servers
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(long_dirs:%=./%)
 
-.PHONY: limits chaos chaos-reduced slow fuzz apps
+.PHONY: limits chaos chaos-reduced e2e-full fuzz apps
 # These targets enforce upper limits on real time, so each test runs alone.
 alone = SLIMFAAS_BIN=$(root)/bin go test -ldflags="-s -w" -p 1 -parallel 1 -count=1 -timeout 8h $(if $(RUN),-run '$(RUN)')
-# The other unit tests run no differently while limits are enforced.
-limit_functions := testkit.CheckDuration,testkit.EnforcesLimits,testkit.Timeout,testkit.Eventually,testkit.Await
 limits: export SLIMFAAS_LIMITS := 1
 limits: build ## enforce the time limits of the unit tests and of servers, on a quiet machine; RUN=regexp also selects end-to-end tests
-ifdef RUN
-	@$(alone) $(unit_packages) $(addprefix ./integration/,$(race_dirs) servers)
-else
-	@tests=$$($(call tests_using,$(limit_functions))) && $(alone) $$tests
-	@$(alone) ./integration/servers
-endif
+	@$(alone) $(unit_packages) $(addprefix ./integration/,$(if $(RUN),$(e2e_dirs)) servers)
 chaos-reduced: build ## enforce the time limits of the fault tests at small size, on a quiet machine; RUN=regexp
 	@cd integration && SLIMFAAS_LIMITS=1 $(alone) -short -v ./faults | $(results)
 chaos_dirs := clients e2e faults openapi servers
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
-	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(if $(RUN),./...,$(chaos_dirs:%=./%)) | $(results)
-slow: chaos_dirs := clients e2e openapi
-slow: chaos ## run the end-to-end tests at full size and enforce their time limits, on a quiet machine
+	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(chaos_dirs:%=./%) $(if $(RUN),$(other_packages) ./install ./smoke ./transparency) | $(results)
+e2e-full: chaos_dirs := clients e2e openapi
+e2e-full: chaos ## run the end-to-end tests at full size and enforce their time limits, on a quiet machine
 # By default, the fuzzer spends up to a minute on shrinking each new input, which is longer than FUZZTIME.
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n
 	@for f in $$(grep -rlE "^func $${TARGET:-Fuzz}" --include='*_test.go' $(MODULES) || true); do \
@@ -122,7 +105,7 @@ fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS
 	  done; \
 	done
 apps: build ## test the applications of docs/examples on the local stack; RUN=regexp
-	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(root)/bin \
+	@cd integration/apps && SLIMFAAS_BIN=$(root)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
 # BASE=REF names the base commit. Its programs are compared with ours, upgraded to ours, or used to write stored data.
@@ -136,21 +119,20 @@ endif
 ROUNDS ?= $(if $(BASE),9,5)
 LENGTH ?= 3s
 
-.PHONY: timing surface upgrade upgrade-all data
+.PHONY: timing upgrade data
 timing: build $(BASE_BIN) ## test latency and memory limits without the race detector; BASE=REF compares with a commit
 	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
-surface: build ## regenerate integration/surface/list.txt, the list of everything that users can rely on
-	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(root)/bin $(processes) -run '^TestSurface$$' ./surface
-upgrade_tests = $(if $(BACK),^TestUpgradeUnderLoad$$,$(or $(RUN),.))
-upgrade: build $(BASE_BIN) ## upgrade from BASE=REF under load, in three orders; BACK=1 tests the downgrade
-	@cd integration && $(if $(BACK),QUEUE_STATS_BYTES=0) \
-	  SLIMFAAS_BIN=$(if $(BACK),$(base_dir),$(root)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(root)/bin,$(base_dir)) \
-	  $(processes) -timeout 1h -run '$(upgrade_tests)' -v ./upgrade
-upgrade-all: ## upgrade from the last release, and test the fallbacks for older ones beside those releases; RUN=regexp
-	@mkdir -p bin && set -o pipefail && \
-	  SLIMFAAS_OLDER_RELEASES=1 $(MAKE) --no-print-directory upgrade BASE=$(LAST_RELEASE) | tee bin/upgrade.log
-	@! grep -e '--- SKIP' bin/upgrade.log || { echo "upgrade-all: these tests ran against no release" >&2; exit 1; }
+# A rolling upgrade from this commit must work. CHANGELOG.md names it too.
+LAST_RELEASE := 1c472de12
+ifdef BASE
+upgrade: build $(BASE_BIN)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) \
+	  $(processes) -run '$(or $(RUN),.)' -v ./upgrade | $(results)
+else
+upgrade: ## upgrade from the last release or BASE=REF and roll back, under load; RUN=regexp
+	@$(MAKE) --no-print-directory upgrade BASE=$(LAST_RELEASE)
+endif
 data: $(BASE_BIN) ## write data directories with the programs of BASE=REF, for integration/stored
 	@cd integration && SLIMFAAS_BASE_BIN=$(base_dir) go test -count=1 -run '^TestWriteFolders$$' -v ./stored

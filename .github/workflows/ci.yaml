@@ -16,15 +16,15 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
-        with: {fetch-depth: 0, persist-credentials: false} # make verify compares the Go API with the last release
+        with: {persist-credentials: false}
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with: {go-version-file: go.work, cache-dependency-path: "**/go.sum"}
       - run: make lint verify
   test:
     strategy:
       fail-fast: false
-      matrix: # together, the targets of make test-race test-long transparency
-        targets: [unit-race, unit-plain smoke integration-quick manual, integration-race, test-long, transparency]
+      matrix: # with lint, the steps of the gate
+        targets: [test no-race manual, e2e, transparency]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

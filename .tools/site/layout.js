@@ -13,6 +13,7 @@ export const read = (file) => fs.readFileSync(path.join(root, file), "utf8");
 // sitePath returns the place of a page or picture, given its path in the repository.
 export function sitePath(file) {
   if (file === "README.md") return "/index.md";
+  if (file === "CHANGELOG.md") return "/changelog.md";
   if (file === "docs/README.md") return "/contents.md";
   return file.startsWith("docs/") ? file.slice("docs".length) : `/development/${file.toLowerCase()}`;
 }

@@ -2,8 +2,8 @@
 .PHONY: release publish-images publish-modules publish-files
 # Where images are published. A fork sets its own; nothing else in a release names a registry.
 IMAGES ?= ghcr.io/slimfaas
-# Another toolchain would write other bytes.
-release tested-release: export GOTOOLCHAIN := $(pinned_go)
+# Another toolchain would write other bytes, so a release uses exactly the version that go.work names.
+release tested-release: export GOTOOLCHAIN := go$(required_go)
 release: bin/tools/release ## build a release into dist/ from a clean clone: VERSION=v0.1.0 IMAGES=ghcr.io/slimfaas
 	@bin/tools/release make -root . -version "$(VERSION)" -images "$(IMAGES)"
 publish-images: bin/tools/release ## push the images in dist/ to IMAGES, using the credentials of `docker login`: VERSION=v0.1.0

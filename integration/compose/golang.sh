@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: golang.sh IMAGE
-# Builds a substitute for the golang:1.26 image from this machine's toolchain, shell and module cache. It works
+# Builds a substitute for the golang:1.27 image from this machine's toolchain, shell and module cache. It works
 # offline, so the source build in deploy/Dockerfile can be tested where images cannot be pulled.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

@@ -1,5 +1,5 @@
 # Tests on Docker and Podman. Included by the root Makefile.
-.PHONY: e2e-compose e2e-podman e2e-compose-full e2e-compose-v5 compose-older-release
+.PHONY: e2e-compose e2e-podman e2e-compose-full
 COMPOSE_TIMEOUT := 40m
 images_of_bin = $(MAKE) -j1 -C $(root) --no-print-directory images-of-bin
 STACK_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/docker.sock} COMPOSE="$(COMPOSE)" && \
@@ -49,16 +49,5 @@ e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the
 	  ./engine.sh bash -euc '$(images_of_bin) ONLY="slimfaas demo-function" && $(PODMAN_TESTS)'
 e2e-compose-full: export SLIMFAAS_FULL := 1
 e2e-compose-full: COMPOSE_TIMEOUT := 2h
-# The upgrade tests start from a release that ignored services with the same name.
-BEFORE_PROJECT_NAMES := 22354806
-e2e-compose-full: export E2E_OLDER_PROGRAMS = $(CURDIR)/bin/base/$(shell git rev-parse $(BEFORE_PROJECT_NAMES))
-e2e-compose-full: compose-older-release e2e-compose ## run e2e-compose at full size
+e2e-compose-full: e2e-compose ## run e2e-compose at full size
 	@cd integration && COMPOSE="$(COMPOSE)" go test -count=1 -run TestComposeExamples ./manual
-compose-older-release:
-	@integration/bench/base.sh $$(git rev-parse $(BEFORE_PROJECT_NAMES))
-e2e-compose-v5: COMPOSE := $(CURDIR)/bin/tools/docker-compose-v5
-e2e-compose-v5: bin/tools/docker-compose-v5 e2e-compose ## run e2e-compose with Compose v5, built from source
-bin/tools/docker-compose-v5: .tools/compose/go.mod
-	@echo "building Compose v5: the first time it takes some minutes"
-	@mkdir -p bin/tools && cd .tools/compose && \
-	  GOWORK=off go build -ldflags '-s -w' -o ../../$@ github.com/docker/compose/v5/cmd

@@ -1,5 +1,5 @@
 # Tests on a real Kubernetes cluster. Included by the root Makefile.
-.PHONY: kube-last-release kube-packages kube-test-programs e2e-kube e2e-kube-full
+.PHONY: kube-packages kube-test-programs e2e-kube e2e-kube-full
 .PHONY: e2e-kube-long e2e-kube-limits e2e-kube-helm e2e-kube-edges e2e-kube-nodes
 # The test registry has our images and the recorder function. It also serves our demo function under the image names
 # that the demo of SlimFaas for .NET uses.
@@ -25,17 +25,17 @@ KUBE_TESTS = $(root)/bin/kube-conformance.test -test.v \
 kube-packages: bin/kubecluster
 	@bin/kubecluster -missing >/dev/null
 bin/kubecluster: FORCE
-	@cd integration/kube && GOWORK=off go build -o $(root)/bin/kubecluster ./cmd/kubecluster
+	@cd integration/kube && go build -o $(root)/bin/kubecluster ./cmd/kubecluster
 kube-test-programs:
 	@cd integration && go build -o $(root)/bin/recorder ./recorder
-	@cd integration/kube && GOWORK=off go build -o $(root)/bin/tier ./cmd/tier
+	@cd integration/kube && go build -o $(root)/bin/tier ./cmd/tier
 e2e-kube: kube-packages build kube-test-programs ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
 	@cd scaler && go test -c -o $(root)/bin/kube-conformance.test ./internal/orchestrator/kube
-	@cd integration/kube && GOWORK=off go test -c -o $(root)/bin/kube-e2e.test ./e2e
+	@cd integration/kube && go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
 	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
 
-# Together the suites take hours, so each has a cluster of its own, and CI runs each as a part.
+# Together the suites take hours, so each has a cluster of its own, and CI runs each as a step.
 kube_suites = long $(if $(RUN),,limits) helm edges nodes
 e2e-kube-full: export SLIMFAAS_FULL := 1
 e2e-kube-full: ## run all Kubernetes suites at full size (needs root); RUN=regexp
@@ -45,20 +45,7 @@ e2e-kube-long e2e-kube-limits e2e-kube-helm: KUBE_TIMEOUT := 3h
 # These tests can miss their limits on a busy machine.
 kube_limits := ^Test(ManyFunctions|ScaleUpLatency|Wake|WithoutTheAPIServer)
 e2e-kube-long: kube_skipped := $(kube_last)|$(kube_limits)
-# The test that uses this edge needs one without function ports.
-EDGE_WITHOUT_PORTS := e8beddc9
-e2e-kube-long: export E2E_OLDER_EDGE = $(CURDIR)/bin/base/$(shell git rev-parse $(EDGE_WITHOUT_PORTS))/edge
-# TestJobsStayInTheirNamespace upgrades from this release.
-WITHOUT_JOB_NAMESPACES := 4274c7bb
-e2e-kube-long: export E2E_TAG_WITHOUT_JOB_NAMESPACES := $(WITHOUT_JOB_NAMESPACES)
-e2e-kube-long: KUBE_IMAGES += $(foreach p,edge queue scaler, \
-  -image slimfaas/$(p):$(WITHOUT_JOB_NAMESPACES)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_JOB_NAMESPACES))/$(p))
-# TestEventsDoNotProlongDrain compares with this release.
-WITHOUT_DRAIN_EVENTS := 5a1969cd
-e2e-kube-long: export E2E_TAG_WITHOUT_DRAIN_EVENTS := $(WITHOUT_DRAIN_EVENTS)
-e2e-kube-long: KUBE_IMAGES += $(foreach p,edge queue scaler, \
-  -image slimfaas/$(p):$(WITHOUT_DRAIN_EVENTS)=$(CURDIR)/bin/base/$(shell git rev-parse $(WITHOUT_DRAIN_EVENTS))/$(p))
-e2e-kube-long: kube-last-release e2e-kube ## run e2e-kube at full size, apart from the tests of e2e-kube-limits
+e2e-kube-long: e2e-kube ## run e2e-kube at full size, apart from the tests of e2e-kube-limits
 e2e-kube-limits: KUBE_TESTS = $(kube_e2e) -test.run "$(or $(RUN),$(kube_limits))"
 e2e-kube-limits: e2e-kube ## enforce the limits on latency and memory at full size, on a quiet machine
 e2e-kube-helm: export HELM := $(CURDIR)/bin/helm
@@ -79,10 +66,6 @@ e2e-kube-nodes: kube-packages build bin/helm kube-test-programs ## test on three
 	@cd integration/kube/helm && \
 	  $(root)/bin/kubecluster $(kube_cluster_flags) -nodes 3 -network-policies $(KUBE_NODES_IMAGES) -- \
 	  $(root)/bin/kube-helm.test -test.v -test.timeout 1h -test.run "^TestMultiNode.*($(RUN:TestMultiNode%=%))"
-kube-last-release:
-	@integration/bench/base.sh $$(git rev-parse $(EDGE_WITHOUT_PORTS))
-	@integration/bench/base.sh $$(git rev-parse $(WITHOUT_JOB_NAMESPACES))
-	@integration/bench/base.sh $$(git rev-parse $(WITHOUT_DRAIN_EVENTS))
 bin/helm: FORCE
 	@cd integration/kube/helm && GOWORK=off go build -o $(root)/bin/helm helm.sh/helm/v3/cmd/helm && \
 	  GOWORK=off go test -c -o $(root)/bin/kube-helm.test .

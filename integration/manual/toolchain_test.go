@@ -4,74 +4,61 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
+// requiredGo returns the version of Go that go.work names.
+func requiredGo(t *testing.T) string {
+	t.Helper()
+	workspace, err := os.ReadFile(filepath.Join(repositoryRoot, "go.work"))
+	harness.Must(t, err)
+	return string(regexp.MustCompile(`(?m)^go (\S+)$`).FindSubmatch(workspace)[1])
+}
+
+// runMakeWithFailingGo runs a target with a shell script in place of the go command, and returns its output.
+func runMakeWithFailingGo(t *testing.T, script, target string, environ ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	harness.Must(t, os.WriteFile(filepath.Join(dir, "go"), []byte("#!/bin/sh\n"+script+"\n"), 0o700))
+	process := exec.CommandContext(t.Context(), "make", target)
+	process.Dir = repositoryRoot
+	process.Env = append(environ, "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	output, err := process.CombinedOutput()
+	if err == nil {
+		t.Fatalf("make %s succeeded, want a failure:\n%s", target, output)
+	}
+	return string(output)
+}
+
 func TestMakeSaysWhichGoItNeeds(t *testing.T) {
-	for _, c := range []struct{ name, script, want string }{
-		{"no Go", "exit 127", "Install Go 1.21 or newer"},
-		{
-			"Go 1.19",
-			`[ "$1" = version ] && echo go version go1.19.8 linux/amd64 || { seq 40 >&2; exit 2; }`,
-			"Go 1.19.8 is too old",
-		},
-		{
-			"a Go that cannot download",
-			`[ "$GOTOOLCHAIN" = local ] && echo go version go1.24.4 linux/amd64 || { seq 40 >&2; exit 1; }`,
-			"GOSUMDB=off",
-		},
+	want := "needs Go " + requiredGo(t) + " or newer"
+	for name, script := range map[string]string{
+		"no Go":                         "exit 127",
+		"a Go that cannot read go.work": "seq 40 >&2; exit 2",
 	} {
-		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, "go"), []byte("#!/bin/sh\n"+c.script+"\n"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		process := exec.CommandContext(t.Context(), "make", "install")
-		process.Dir = repositoryRoot
-		process.Env = []string{"PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH")}
-		output, err := process.CombinedOutput()
+		output := runMakeWithFailingGo(t, script, "install")
 		const maxLines = 3 // with that of make itself
-		if err == nil || !strings.Contains(string(output), c.want) || strings.Count(string(output), "\n") > maxLines {
-			t.Errorf("%s: make install = %v with this output, want a failure with %q in at most %d lines:\n%s",
-				c.name, err, c.want, maxLines, output)
+		if !strings.Contains(output, want) || strings.Count(output, "\n") > maxLines {
+			t.Errorf("%s: make install printed this, want %q in at most %d lines:\n%s", name, want, maxLines, output)
 		}
 	}
 }
 
-func TestMakeUsesOnlyANewerToolchainFromTheEnvironment(t *testing.T) {
-	dir := t.TempDir()
-	// This go fails at once, and names the toolchain that it should have run.
-	script := "#!/bin/sh\n[ \"$GOTOOLCHAIN\" = local ] || { echo \"toolchain: $GOTOOLCHAIN\"; exit 1; }\n"
-	if err := os.WriteFile(filepath.Join(dir, "go"), []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	selectedToolchain := func(setting, target string) string {
-		t.Helper()
-		process := exec.CommandContext(t.Context(), "make", target)
-		process.Dir = repositoryRoot
-		process.Env = []string{"PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH"), "GOTOOLCHAIN=" + setting}
-		output, _ := process.CombinedOutput() // it always fails
-		_, rest, found := strings.Cut(string(output), "toolchain: ")
-		if !found {
-			t.Fatalf("GOTOOLCHAIN=%s make %s printed %q, want the name of a toolchain", setting, target, output)
-		}
-		toolchain, _, _ := strings.Cut(rest, "\n")
-		return toolchain
-	}
-	pinned := selectedToolchain("", "build")
-	if !strings.HasPrefix(pinned, "go1.") {
-		t.Fatalf("make build uses the toolchain %q, want a version of Go", pinned)
-	}
+func TestOnlyAReleasePinsItsToolchain(t *testing.T) {
+	const script = `echo "toolchain: $GOTOOLCHAIN." >&2; exit 1`
 	for _, c := range []struct{ setting, target, want string }{
-		{"local", "build", pinned},
-		{"auto", "build", pinned},
-		{"go1.100.0+auto", "build", pinned},
-		{"go1.26.8", "build", pinned},
+		{"local", "build", "local"},
+		{"auto", "build", "auto"},
 		{"go1.100.0", "build", "go1.100.0"},
-		{"go1.100.0", "release", pinned},
+		{"go1.100.0", "release", "go" + requiredGo(t)},
 	} {
-		if got := selectedToolchain(c.setting, c.target); got != c.want {
-			t.Errorf("GOTOOLCHAIN=%s make %s uses %s, want %s", c.setting, c.target, got, c.want)
+		output := runMakeWithFailingGo(t, script, c.target, "GOTOOLCHAIN="+c.setting)
+		if !strings.Contains(output, "toolchain: "+c.want+".") {
+			t.Errorf("GOTOOLCHAIN=%s make %s printed %q, want the toolchain %s", c.setting, c.target, output, c.want)
 		}
 	}
 }

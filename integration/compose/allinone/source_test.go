@@ -21,7 +21,7 @@ func TestUpBuildsFromSource(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") == "" {
 		t.Skip("it compiles everything again: make e2e-compose-full")
 	}
-	const golangImage = "golang:1.26"
+	const golangImage = "golang:1.27"
 	if docker(t, "images", "-q", golangImage) == "" {
 		runWithoutTimeout(t, "", "../golang.sh", golangImage)
 		t.Cleanup(func() { docker(t, "rmi", golangImage) })

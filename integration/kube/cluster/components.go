@@ -52,7 +52,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	defer func() { _ = os.RemoveAll(tempDir) }()
 	versionPackage := "k8s.io/component-base/version"
 	for _, component := range []struct{ name, dir, pkg, ldflags string }{
-		{"pause", "pause", ".", "-s -w"},
+		{"pause", "../cmd/pause", ".", "-s -w"},
 		{"dns", "dns", ".", "-s -w"},
 		{policyEnforcer, policyEnforcer, ".", "-s -w"},
 		// kwok (Kubernetes WithOut Kubelet) simulates nodes. It is built only if c.Kwok is set.
