@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,8 +14,8 @@ import (
 // publish it for download.
 const notesFile = "notes.txt"
 
-// upgradeNotesPage has a section of steps for each earlier version, from the newest to the oldest.
-const upgradeNotesPage = "docs/reference/upgrade-notes.md"
+// upgradeNotesPage has a section of steps for each release, from the newest to the oldest.
+const upgradeNotesPage = "CHANGELOG.md"
 
 const repositoryURL = "https://github.com/slimfaas/slimfaas"
 
@@ -89,6 +88,6 @@ func makeLinksAbsolute(text, baseURL string) string {
 		if strings.HasPrefix(linkTarget, "#") {
 			return "](" + baseURL + upgradeNotesPage + linkTarget + ")"
 		}
-		return "](" + baseURL + path.Join(path.Dir(upgradeNotesPage), linkTarget) + ")"
+		return "](" + baseURL + linkTarget + ")"
 	})
 }

@@ -197,12 +197,12 @@ func TestReleaseNotesUseNewestUpgradeSteps(t *testing.T) {
 		t.Error(err)
 	}
 	since, changes, err := latestChanges("# Upgrade\n\n| Another | table |\n\n## From `abc`\n\n" +
-		"| [this](../overview.svg) | [that](#there) |\n" +
-		"| [them](https://example.com/) | [Sibling](queue.md#clocks) |\n\n## From `older`\n\n| Old | Old |\n")
+		"| [this](docs/overview.svg) | [that](#there) |\n" +
+		"| [them](https://example.com/) | [Sibling](docs/reference/queue.md#clocks) |\n\n## From `older`\n\n| Old | Old |\n")
 	if err != nil || since != "abc" {
 		t.Errorf("since = %q, %v, want abc", since, err)
 	}
-	want := "| [this](https://h/docs/overview.svg) | [that](https://h/docs/reference/upgrade-notes.md#there) |\n" +
+	want := "| [this](https://h/docs/overview.svg) | [that](https://h/CHANGELOG.md#there) |\n" +
 		"| [them](https://example.com/) | [Sibling](https://h/docs/reference/queue.md#clocks) |"
 	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

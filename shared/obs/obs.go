@@ -47,10 +47,10 @@ func VersionLine(program string) string {
 // commitTimestamp is the time of the build's commit in UTC, as in 20261231233646. make sets it with -ldflags.
 var commitTimestamp string
 
-const upgradeNotesURL = "https://github.com/slimfaas/slimfaas/blob/main/docs/reference/upgrade-notes.md"
+const upgradeNotesURL = "https://github.com/slimfaas/slimfaas/blob/main/CHANGELOG.md"
 
 // CommitNote returns a line that says when the build's source was committed, or "" if the build does not record that.
-// The upgrade notes are ordered by that time. It belongs on standard error, because scripts parse the version.
+// The changelog tells releases apart by that time. It belongs on standard error, because scripts parse the version.
 func CommitNote() string {
 	committed, ok := commitTime(commitTimestamp, Version)
 	if !ok {
