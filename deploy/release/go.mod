@@ -6,7 +6,7 @@ require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0
 	github.com/google/go-containerregistry v0.22.1
 	github.com/google/licensecheck v0.3.1
-	github.com/goreleaser/nfpm/v2 v2.49.0
+	github.com/goreleaser/nfpm/v2 v2.49.1
 	github.com/moby/buildkit v0.35.2
 	golang.org/x/mod v0.44.0
 	sigs.k8s.io/kustomize/api v0.21.3
