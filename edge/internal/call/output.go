@@ -123,14 +123,12 @@ func (t *outputTail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// fromRunToShow returns the text that begins with findRunToShow, or all of it if that start is not in it.
+// fromRunToShow returns the text that begins with findRunToShow, or all of it if that start is unknown or not in it.
 func (t *outputTail) fromRunToShow(hasTimedOut bool) (text []byte, hasRun bool) {
-	var offset int64
-	if t.starts != nil {
-		offset = findRunToShow(t.starts, hasTimedOut) - t.droppedBytes
-	} else {
-		offset = findRunToShow(legacyRunStarts(string(t.text)), hasTimedOut)
+	if t.starts == nil {
+		return t.text, false
 	}
+	offset := findRunToShow(t.starts, hasTimedOut) - t.droppedBytes
 	if offset < 0 || offset >= int64(len(t.text)) {
 		return t.text, false
 	}

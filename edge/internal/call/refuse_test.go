@@ -58,10 +58,10 @@ func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 	wantStatus(applyRecord(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}),
 		"GET",
 		monitorAgent, 200)
-	wantStatus(applyRecord(&wire.FunctionRecord{
-		Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3"),
-	}),
-		"GET", monitorAgent, 503)
+	crashed := oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")
+	crashed[0].Cause = string(function.CauseCrashed)
+	crashed[0].CrashCount = 3
+	wantStatus(applyRecord(&wire.FunctionRecord{Replicas: crashed}), "GET", monitorAgent, 503)
 	wantStatus(applyRecord(&wire.FunctionRecord{}), "GET", monitorAgent, 503) // scaled to zero after a failed start
 	applyRecord(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_READY, "")})
 	wantStatus(applyRecord(&wire.FunctionRecord{}), "GET", monitorAgent, 200)

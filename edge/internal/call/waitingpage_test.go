@@ -28,7 +28,13 @@ func TestWaitingPage(t *testing.T) {
 		Name:    "bad",
 		Version: &wire.Version{Epoch: 1, Seq: 1},
 		Replicas: []*wire.Replica{
-			{Name: "bad-0", State: wire.ReplicaState_REPLICA_STATE_STARTING, Detail: "CrashLoopBackOff: no <key>"},
+			{
+				Name:       "bad-0",
+				State:      wire.ReplicaState_REPLICA_STATE_STARTING,
+				Detail:     "CrashLoopBackOff: no <key>",
+				Cause:      "Crashed",
+				CrashCount: 1,
+			},
 		},
 	}, &function.Specification{})
 	var page WaitingPage
