@@ -69,16 +69,12 @@ func retryPolicyFromConfig(c function.RetryConfiguration) retryPolicy {
 }
 
 // delegatedRetryPolicy returns the policy that another edge sent when it delegated deliveries to this edge. It has
-// delays only if that edge is an older one, which leaves the retries to its helpers.
+// no delays, because that edge makes the retries.
 func delegatedRetryPolicy(t *wire.EventTarget) retryPolicy {
-	r := retryPolicy{
+	return retryPolicy{
 		attemptTimeout:    max(time.Second, durationFromMs(t.GetTimeoutMs())),
 		retryableStatuses: t.GetRetryStatuses(),
 	}
-	for _, ms := range t.GetRetryDelaysMs() {
-		r.delays = append(r.delays, durationFromMs(ms))
-	}
-	return r
 }
 
 func durationFromMs(ms uint64) time.Duration {
@@ -120,15 +116,7 @@ func (d *delivery) adoptResult(r *wire.EventResult) {
 	d.result.Tries = r.GetTries()
 	d.result.Error = r.GetError()
 	d.result.DurationMs = r.GetDurationMs()
-	isRetried := func(status uint32) bool { return slices.Contains(d.retryPolicy.retryableStatuses, status) }
-	switch {
-	case r.Retryable != nil || r.GetTries() == 0:
-		d.isRetryable = r.GetRetryable()
-	case r.GetStatus() != 0: // from here on, the helper is an older edge
-		d.isRetryable = isRetried(r.GetStatus())
-	default:
-		d.isRetryable = durationFromMs(r.GetDurationMs()) < d.retryPolicy.attemptTimeout || isRetried(504)
-	}
+	d.isRetryable = r.GetRetryable()
 }
 
 // growStack gives a new goroutine the 8 KiB of stack that an attempt needs. The cost of growing a stack rises with its

@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -204,7 +203,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share, start func([]*d
 			}
 			delete(pending, key)
 			// The helper made no attempt, for example because it does not know the replica.
-			isUntried := r.GetTries() == 0 && !r.GetSkipped() && !function.IsLegacySkip(r.GetError())
+			isUntried := r.GetTries() == 0 && !r.GetSkipped()
 			if !isUntried {
 				d.adoptResult(r)
 			}

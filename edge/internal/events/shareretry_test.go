@@ -80,32 +80,6 @@ func TestAbandonedHelperDoesNotRepeatTheEventLater(t *testing.T) {
 	})
 }
 
-func TestHelperHonoursTheDelaysOfAnOlderOrigin(t *testing.T) {
-	testkit.Simulate(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, 4)
-		c.inboxes["box"] = make(chan []byte, 100)
-		helper := c.edges[0].publisher
-		helper.HandleShare(&wire.EventShare{
-			Id:      []byte("1"),
-			Event:   "e",
-			Request: &wire.StoredRequest{Method: "POST", Path: "/"},
-			Targets: []*wire.EventTarget{{
-				Function:      "f",
-				Replicas:      []string{"fn-f-3"},
-				RetryDelaysMs: []uint64{uint64(retryDelay.Milliseconds())},
-				RetryStatuses: []uint32{503},
-			}},
-		}, "box")
-		helper.HandleShare(&wire.EventShare{Id: []byte("1"), Begin: true}, "")
-		for _, want := range []int32{1, 2} {
-			time.Sleep(retryDelay - time.Second)
-			if got := c.totalCalls(); got != want {
-				t.Errorf("%d calls, want %d", got, want)
-			}
-		}
-	})
-}
-
 func TestResultOfHelperDecidesOnRetry(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -114,12 +88,6 @@ func TestResultOfHelperDecidesOnRetry(t *testing.T) {
 	}{
 		{&wire.EventResult{Tries: 1, DurationMs: 9000, Retryable: new(true)}, true},
 		{&wire.EventResult{Tries: 1, Retryable: new(false)}, false},
-		// Older helpers do not say whether a call may be retried.
-		{&wire.EventResult{Tries: 1, Status: 503}, true},
-		{&wire.EventResult{Tries: 1, Status: 400}, false},
-		{&wire.EventResult{Tries: 1, Status: 200}, false},
-		{&wire.EventResult{Tries: 1, DurationMs: 3}, true},     // the connection failed
-		{&wire.EventResult{Tries: 1, DurationMs: 5000}, false}, // a timeout, and 504 is not retried
 		{&wire.EventResult{Skipped: true}, false},
 	} {
 		d := newDelivery(nil, nil, "f", "fn-f-0", retryPolicy{
