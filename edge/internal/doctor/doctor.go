@@ -231,39 +231,25 @@ func (d *Doctor) queryBus(
 	return addMissing(processes, program, expected)
 }
 
-// newProcess describes a process whose reply to a request from sentAt arrived at receivedAt. status is nil for
-// an older release. The process read its clock between the two times, so a slow reply never looks like skew.
+// newProcess describes a process whose reply to a request from sentAt arrived at receivedAt. The process read its
+// clock between the two times, so a slow reply never looks like skew.
 func newProcess(program health.Program, status *wire.ProcessStatus, sentAt, receivedAt time.Time) health.Process {
-	p := health.Process{Program: program, Name: status.GetName(), Status: status, IsOlder: status == nil}
-	if status != nil {
-		clock := time.UnixMilli(status.GetNowUnixMs())
-		p.ClockOffset = min(clock.Sub(sentAt), 0) + max(clock.Sub(receivedAt), 0)
+	clock := time.UnixMilli(status.GetNowUnixMs())
+	return health.Process{
+		Program:     program,
+		Name:        status.GetName(),
+		Status:      status,
+		ClockOffset: min(clock.Sub(sentAt), 0) + max(clock.Sub(receivedAt), 0),
 	}
-	return p
 }
 
-// addMissing returns a copy of replied with an entry for each expected process that has not replied. Replies of
-// older releases carry no name, so each is taken to be from one of those. They get the missing names only if
-// the numbers match.
+// addMissing returns a copy of replied with an entry for each expected process that has not replied.
 func addMissing(replied []health.Process, program health.Program, expected []string) []health.Process {
-	missing := slices.Compact(slices.Sorted(slices.Values(expected)))
-	unnamedCount := 0
-	var processes []health.Process
-	for _, p := range replied {
-		if p.Name == "" {
-			unnamedCount++
-			continue
+	processes := slices.Clone(replied)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(expected))) {
+		if !slices.ContainsFunc(replied, func(p health.Process) bool { return p.Name == name }) {
+			processes = append(processes, health.Process{Program: program, Name: name})
 		}
-		processes = append(processes, p)
-		missing = slices.DeleteFunc(missing, func(name string) bool { return name == p.Name })
-	}
-	if unnamedCount != len(missing) {
-		for range unnamedCount {
-			processes = append(processes, health.Process{Program: program, Name: "an unnamed " + string(program), IsOlder: true})
-		}
-	}
-	for _, name := range missing {
-		processes = append(processes, health.Process{Program: program, Name: name, IsOlder: unnamedCount == len(missing)})
 	}
 	return processes
 }

@@ -22,17 +22,17 @@ func TestClockOffsetExcludesTheRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAddMissingTellsOlderFromSilentProcesses(t *testing.T) {
+func TestAddMissingAddsEachSilentProcessOnce(t *testing.T) {
 	t.Parallel()
-	replied := []health.Process{{Name: "a"}, {IsOlder: true}}
+	replied := []health.Process{{Name: "a", Status: &wire.ProcessStatus{}}}
 	for want, expected := range map[string][]string{
-		"[a:false b:true]":                               {"b", "a", "b"},
-		"[a:false an unnamed edge:true]":                 nil,
-		"[a:false an unnamed edge:true b:false c:false]": {"a", "b", "c"},
+		"[a:true]":                 nil,
+		"[a:true b:false]":         {"b", "a", "b"},
+		"[a:true b:false c:false]": {"c", "b"},
 	} {
 		var got []string
 		for _, p := range addMissing(replied, health.Edge, expected) {
-			got = append(got, fmt.Sprint(p.Name, ":", p.IsOlder))
+			got = append(got, fmt.Sprint(p.Name, ":", p.Status != nil))
 		}
 		if fmt.Sprint(got) != want {
 			t.Errorf("expecting %v: got %v, want %s", expected, got, want)

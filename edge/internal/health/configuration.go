@@ -32,7 +32,7 @@ func checkAnnotations(in *Installation, _ time.Time) Check {
 		return check
 	}
 	return Check{Unchecked: []string{
-		"No leading scaler reported misspelt or ignored annotations. It is down, still starting, or of an older release.",
+		"No leading scaler reported misspelt or ignored annotations. It is down or still starting.",
 	}}
 }
 

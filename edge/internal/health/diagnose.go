@@ -49,10 +49,8 @@ const (
 type Process struct {
 	Program Program
 	Name    string
-	// Status is nil if the process did not respond, or if it IsOlder.
+	// Status is nil if the process did not respond.
 	Status *wire.ProcessStatus
-	// IsOlder is true if it responded without a status, as releases before `slimfaas doctor` do.
-	IsOlder bool
 	// ClockOffset is how far its clock is at least ahead of the local clock, or negative if it is behind.
 	ClockOffset time.Duration
 }
@@ -67,7 +65,7 @@ type Installation struct {
 	// RemovedFunctions are the stored calls of unknown functions, and RemovedJobs the unknown jobs that have schedules.
 	RemovedFunctions []*wire.FunctionDemand
 	RemovedJobs      []string
-	Schedules        *wire.ScheduleReport // nil if the queue's leader is of an older release
+	Schedules        *wire.ScheduleReport
 	// StoredStateUnknown is true if the queue's leader did not respond to the request for these three.
 	StoredStateUnknown bool
 
@@ -160,7 +158,7 @@ func (in *Installation) hasIssue(kind Kind) bool {
 // reporting returns the processes of the given programs that reported a status, and sentences about those
 // that did not.
 func (in *Installation) reporting(programs ...Program) (processes []Process, unchecked []string) {
-	var older, silent []string
+	var silent []string
 	for _, program := range programs {
 		count := 0
 		for _, p := range in.Processes {
@@ -168,12 +166,9 @@ func (in *Installation) reporting(programs ...Program) (processes []Process, unc
 				continue
 			}
 			count++
-			switch {
-			case p.Status != nil:
+			if p.Status != nil {
 				processes = append(processes, p)
-			case p.IsOlder:
-				older = append(older, p.Name)
-			default:
+			} else {
 				silent = append(silent, p.Name)
 			}
 		}
@@ -184,9 +179,6 @@ func (in *Installation) reporting(programs ...Program) (processes []Process, unc
 	if len(silent) > 0 {
 		unchecked = append(unchecked, fmt.Sprintf("No response from %s.",
 			strings.Replace(joinNames(silent), " and ", " or ", 1)))
-	}
-	if len(older) > 0 {
-		unchecked = append(unchecked, fmt.Sprintf("The release of %s is too old to report this.", joinNames(older)))
 	}
 	if in.SessionsUnknown && (slices.Contains(programs, Edge) || slices.Contains(programs, Scaler)) {
 		unchecked = append(unchecked, "The queue could not list the edges and scalers, so some may be missing.")
@@ -220,7 +212,7 @@ func checkQueue(in *Installation, _ time.Time) Check {
 func checkScaler(in *Installation, _ time.Time) Check {
 	check := Check{Summary: "leader " + cmp.Or(in.LeadingScaler, "unknown")}
 	if !in.hasIssue(NoLeadingScaler) && !slices.ContainsFunc(in.Processes, func(p Process) bool {
-		return p.Program == Scaler && (p.IsOlder || (p.Status != nil && p.Name == in.LeadingScaler))
+		return p.Program == Scaler && p.Status != nil && p.Name == in.LeadingScaler
 	}) {
 		check.Unchecked = []string{"The leading scaler did not respond."}
 	}

@@ -59,8 +59,6 @@ func TestDiagnose(t *testing.T) {
 		"healthy": {func(*Installation) {}, "", "", "v2 on all 3 processes"},
 		"different versions": {func(in *Installation) { in.Processes[queueIndex].Status.Version = "v3" },
 			"version-mismatch", "", "v2: e and s. v3: q."},
-		"older queue node": {func(in *Installation) { in.Processes[queueIndex] = Process{QueueNode, "q", nil, true, 0} },
-			"version-mismatch", "versions disk clocks certificates", "The release of q is too old"},
 		"silent scaler": {func(in *Installation) { in.Processes[scalerIndex].Status = nil },
 			"", "versions scaler annotations clocks certificates permissions", "No response from s."},
 		"no queue": {func(in *Installation) {

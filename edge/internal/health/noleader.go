@@ -13,7 +13,7 @@ func (in *Installation) queueNodes() (running, silent []string) {
 	for _, p := range in.Processes {
 		switch {
 		case p.Program != QueueNode:
-		case p.Status != nil, p.IsOlder:
+		case p.Status != nil:
 			running = append(running, p.Name)
 		default:
 			silent = append(silent, p.Name)

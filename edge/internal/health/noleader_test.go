@@ -28,7 +28,7 @@ func TestDoctorAdvisesStartingOnlyQueueNodesThatAreSilent(t *testing.T) {
 			unwanted: []string{"queue-0", "histories"},
 		},
 		"all nodes run": {
-			nodes:    []Process{running("queue-0"), running("queue-1"), {Program: QueueNode, Name: "queue-2", IsOlder: true}},
+			nodes:    []Process{running("queue-0"), running("queue-1"), running("queue-2")},
 			want:     []string{"All queue nodes are running", "Raft port", lostMajorityPage},
 			unwanted: []string{"Start", "histories"},
 		},

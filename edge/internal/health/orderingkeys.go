@@ -53,7 +53,7 @@ func describeOtherStuckKeys(keys []*wire.BlockedKey, named *wire.BlockedKey) str
 	return " Other blocked keys include " + joinNames(names) + "."
 }
 
-// describeRequest returns the method and path of a key's holder. An older queue does not send them.
+// describeRequest returns the method and path of a key's holder. The queue may be unable to read them.
 func describeRequest(key *wire.BlockedKey) string {
 	if request := key.HolderRequest(); request != "" {
 		return fmt.Sprintf("%.100q", request)

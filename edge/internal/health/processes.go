@@ -24,9 +24,7 @@ const (
 func checkVersions(in *Installation, _ time.Time) Check {
 	var byVersion nameGroups[string]
 	for _, p := range in.Processes {
-		if p.IsOlder {
-			byVersion.add("An older release", p.Name)
-		} else if p.Status != nil {
+		if p.Status != nil {
 			byVersion.add(p.Status.GetVersion(), p.Name)
 		}
 	}

@@ -85,8 +85,6 @@ func checkSchedules(in *Installation, _ time.Time) Check {
 	switch {
 	case in.StoredStateUnknown:
 		check.Unchecked = []string{"The queue's leader did not respond."}
-	case in.Schedules == nil:
-		check.Unchecked = []string{"The release of the queue's leader is too old to report this."}
 	case in.Schedules.GetOmitsFunctions():
 		check.Unchecked = []string{"The queue has not received the list of functions from a scaler."}
 	case in.Schedules.GetCount() == 0:

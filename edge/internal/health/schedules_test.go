@@ -27,7 +27,6 @@ func TestSchedulesPassOnlyIfAllWereExamined(t *testing.T) {
 	t.Parallel()
 	for want, in := range map[string]*Installation{
 		"did not respond":         {StoredStateUnknown: true},
-		"too old":                 {},
 		"list of functions":       {Schedules: &wire.ScheduleReport{Count: 1, OmitsFunctions: true}},
 		"none defined":            {Schedules: &wire.ScheduleReport{}},
 		"2 defined, none failing": {Schedules: &wire.ScheduleReport{Count: 2}},

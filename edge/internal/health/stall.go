@@ -10,8 +10,8 @@ import (
 
 // Stall is the queue leader's account of a function that has due async calls and has completed none for a while.
 type Stall struct {
-	// Since is when that began, and ObservedAt when it was last known to hold. Both are zero if no call is due, the
-	// function is paused, or the leader is of an older release.
+	// Since is when that began, and ObservedAt when it was last known to hold. Both are zero if no call is due or
+	// the function is paused.
 	Since, ObservedAt time.Time
 	Cause             string // such as wire.StallBusy
 	AttemptTimeout    time.Duration

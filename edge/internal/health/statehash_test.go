@@ -19,7 +19,7 @@ func TestStateMismatchNamesTheNode(t *testing.T) {
 	}{
 		"equal":                {good, good, ""},
 		"at other entries":     {status(hashes{8: 80, 9: 90}), status(hashes{3: 30}), ""},
-		"silent or older":      {nil, status(nil), ""},
+		"silent":               {nil, status(nil), ""},
 		"other version":        {good, &wire.ProcessStatus{Version: "v2", StateHashes: hashes{8: 1}}, ""},
 		"one differs":          {good, status(hashes{8: 1}), "on q2 differs"},
 		"one differs and lags": {status(hashes{6: 1, 7: 2}), good, "on q1 differs"},

@@ -1,9 +1,6 @@
 package health
 
 import (
-	"cmp"
-
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,7 +11,6 @@ const FunctionVanished Kind = "function-vanished"
 func describeVanishedFunctions(in *Installation) (notes []Issue) {
 	lookUp := "Run " + in.Suggest.Command("explain", "NAME") + " for each function that you miss."
 	for _, p := range in.Processes {
-		known := len(notes)
 		for _, n := range p.Status.GetNotes() {
 			switch {
 			case n.GetKind() != wire.NoteKind_NOTE_KIND_FUNCTION_VANISHED:
@@ -24,13 +20,6 @@ func describeVanishedFunctions(in *Installation) (notes []Issue) {
 				notes = append(notes, vanishedNote(n.GetFunction()+" was removed while it was asleep, perhaps by a prune.",
 					"To bring it back, "+n.GetDetail()+"."))
 			}
-		}
-		if len(notes) > known {
-			continue
-		}
-		for _, sentences := range p.Status.GetVanishedFunctions() { // from an older scaler or agent
-			text, remedy := function.CutLegacyVanishedNote(sentences)
-			notes = append(notes, vanishedNote(text, cmp.Or(remedy, lookUp)))
 		}
 	}
 	return notes
