@@ -62,7 +62,7 @@ func (e *EnqueueError) Code() wire.Code { return e.code }
 // Reason says whether a quota or the disk has refused the call, if the queue is full.
 func (e *EnqueueError) Reason() wire.Reason { return e.reason }
 
-// Limit identifies the limit that was reached if the queue is full. An older queue node does not name it.
+// Limit identifies the limit that was reached if the queue is full.
 func (e *EnqueueError) Limit() wire.QueueLimit { return e.limit }
 
 // OutcomeUnknown reports whether the call was submitted and may have been committed. If it returns false, the

@@ -8,10 +8,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReasonNoOrderingKeys says why a request with an ordering key had no effect during an upgrade.
-const ReasonNoOrderingKeys = "a queue node runs an older release, which does not support " + wire.HeaderOrderingKey +
-	". Finish the upgrade of the queue nodes, then retry."
-
 // ReadOrderingKey returns the hash of the request's ordering key, or 0 if it has none. If ok is false, it has refused
 // the request.
 func (a *API) ReadOrderingKey(w http.ResponseWriter, r *http.Request, info *RequestInfo) (hash uint64, ok bool) {

@@ -20,12 +20,17 @@ const ReasonUnreachable = "the queue is unreachable or has no quorum. Retry the 
 const ReasonDiskFull = "the queue's disk is nearly full. Free or add disk space, then retry. " +
 	"`slimfaas doctor` names the queue node."
 
+// DetailQueueTooOld is the problem detail for queueclient.ErrLeaderTooOld. The queue refuses an operation until all of
+// its nodes support it.
+const DetailQueueTooOld = "Nothing was changed: a queue node runs an older release. " +
+	"Upgrade the queue nodes, then retry."
+
 // QueueProblems has a route's words for each way in which a request to the queue can fail. The zero value suits a read.
 type QueueProblems struct {
 	// Unknown says that a change may have been applied, and how to find out. Every change must set it.
 	Unknown problem.Problem
 	// These optional problems say that nothing was changed.
-	Unreachable, Outdated, Full problem.Problem
+	Unreachable, Full problem.Problem
 }
 
 // For returns the problem for an error of the queue's client.
@@ -35,8 +40,9 @@ func (q QueueProblems) For(err error) problem.Problem {
 	case isChange && !errors.Is(err, queueclient.ErrNotApplied):
 		return q.Unknown
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
-		return orUnavailable(q.Outdated,
-			"Nothing was changed: the queue's leader runs an older release. Upgrade the queue nodes, then retry.")
+		p := orUnavailable(q.Unreachable, "") // for the route's problem type
+		p.Detail = DetailQueueTooOld
+		return p
 	case errors.Is(err, queueclient.ErrFull) && q.Full.Status != 0:
 		return q.Full
 	case isChange:

@@ -4,14 +4,12 @@ package reservedhosts
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,8 +19,6 @@ const (
 	firstReadTimeout = time.Second
 	// minReadInterval lets a burst of changes share one read, and spaces out retries.
 	minReadInterval = 100 * time.Millisecond
-	// olderLeaderInterval is the time between reads while the leader's release does not know hosts.
-	olderLeaderInterval = 5 * time.Second
 )
 
 // Queue is the part of queueclient.Client that a List uses.
@@ -84,8 +80,6 @@ func (l *List) Follow(ctx context.Context, queue Queue, hasFunctionTable func() 
 			response, err = readFirst(ctx, queue, hasFunctionTable())
 		}
 		switch {
-		case errors.Is(err, queueclient.ErrLeaderTooOld):
-			notify.Sleep(ctx, olderLeaderInterval)
 		case err != nil:
 			log.Debug("reading the reserved hosts failed", "err", err)
 		case !l.IsLoaded() || response.GetRevision() != revision:
@@ -102,7 +96,7 @@ func readFirst(ctx context.Context, queue Queue, hasFunctionTable bool) (*wire.W
 	leaderCtx, cancel := context.WithTimeout(ctx, firstReadTimeout)
 	defer cancel()
 	response, err := queue.WatchHosts(leaderCtx, &wire.WatchHostsRequest{})
-	if errors.Is(err, queueclient.ErrLeaderTooOld) || (err != nil && hasFunctionTable) {
+	if err != nil && hasFunctionTable {
 		return queue.StaleHosts(ctx)
 	}
 	return response, err

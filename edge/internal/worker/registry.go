@@ -12,7 +12,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -111,8 +110,6 @@ func (c *conn) awaitSubscriptions() (permanentRefusal, retryReason string) {
 	defer cancel()
 	resp, err := c.hub.Queue.AwaitWorkerStreams(ctx, &wire.AwaitWorkerStreamsRequest{Function: c.function})
 	switch {
-	case errors.Is(err, queueclient.ErrLeaderTooOld): // nobody can publish yet
-		return "", ""
 	case err != nil:
 		return "", "the queue is not responding; try again"
 	case resp.GetVerdict() == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED:
@@ -176,8 +173,8 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 	h.updateStandby(record, listedConns)
 }
 
-// noteListed tells register that the function table lists the worker. A record from an older scaler does not count
-// for a worker with streams, because it starts no subscription and the worker would miss messages without knowing.
+// noteListed tells register that the function table lists the worker. A record that lists no streams does not
+// count for a worker with streams: it starts no subscription, and the worker would miss messages without knowing.
 func (c *conn) noteListed(record *wire.FunctionRecord) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -209,10 +206,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 		}
 		// NotNow, in the response, is the reason why the workers must try again later.
 		resp, err := h.sendBatch(ctx, change)
-		switch {
-		case errors.Is(err, queueclient.ErrLeaderTooOld):
-			resp = &wire.ChangeWorkersResponse{NotNow: "a queue node runs an older release"}
-		case err != nil:
+		if err != nil {
 			if ctx.Err() == nil {
 				h.Log.Warn("worker registrations not sent to the queue", "err", err)
 			}

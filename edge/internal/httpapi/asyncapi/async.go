@@ -236,7 +236,7 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 		}
 		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
-		detail = "The call was not enqueued: " + httpapi.ReasonNoOrderingKeys
+		detail = httpapi.DetailQueueTooOld
 	case code == wire.Code_CODE_FULL:
 		detail = queueFullDetail(enqueueErr, hasIdempotencyKey)
 	case code == wire.Code_CODE_TOO_LARGE:

@@ -249,7 +249,6 @@ func (d Routes) queryQueueLeader(
 func (d Routes) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
 	problems := httpapi.QueueProblems{
 		Unreachable: data.Unavailable(httpapi.ReasonUnreachable),
-		Outdated:    data.Unavailable(data.ReasonOutdatedQueue),
 		Full:        data.Busy("too many writes are waiting for the queue. Retry later.", time.Second),
 	}
 	if errors.Is(err, queueclient.ErrOutcomeUnknown) { // the client knows which requests are changes

@@ -15,12 +15,12 @@ import (
 func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
 	const (
-		peerInNamespaceA    = "10.1.0.1"
-		peerInOwnNamespace  = "10.1.0.2"
-		peerTrustingAll     = "10.1.0.3"
-		peerOfOlderScaler   = "10.1.0.4"
-		peerInTwoNamespaces = "10.1.0.5"
-		keyHeader           = "SlimFaas-Api-Key: " +
+		peerInNamespaceA        = "10.1.0.1"
+		peerInOwnNamespace      = "10.1.0.2"
+		peerTrustingAll         = "10.1.0.3"
+		peerWithoutOwnNamespace = "10.1.0.4"
+		peerInTwoNamespaces     = "10.1.0.5"
+		keyHeader               = "SlimFaas-Api-Key: " +
 			"0123456789abcdef0123"
 		crossSiteHeader = "Sec-Fetch-Site: cross-site"
 	)
@@ -42,7 +42,7 @@ func TestDataNamespaceByCaller(t *testing.T) {
 		{peer: peerInOwnNamespace, want: "of:"},
 		{peer: peerInOwnNamespace, query: "namespace=a", want: "404"},
 		{peer: peerTrustingAll, want: "of:"},
-		{peer: peerOfOlderScaler, want: "503"},
+		{peer: peerWithoutOwnNamespace, want: "503"},
 		{peer: peerInTwoNamespaces, want: "503"},
 		{peer: apitest.LoopbackPeer, want: "of:"},
 		{peer: apitest.LoopbackPeer, header: crossSiteHeader, want: "404"},
@@ -67,7 +67,7 @@ func TestDataNamespaceByCaller(t *testing.T) {
 			{peerInNamespaceA, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
 			{peerInOwnNamespace, &wire.FunctionRecord{Namespace: "home", OwnNamespace: "home"}},
 			{peerTrustingAll, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home", TrustsOtherNamespaces: true}},
-			{peerOfOlderScaler, &wire.FunctionRecord{Namespace: "home"}},
+			{peerWithoutOwnNamespace, &wire.FunctionRecord{Namespace: "home"}},
 			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
 			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home"}},
 		} {

@@ -82,7 +82,7 @@ func (j Routes) checkName(w http.ResponseWriter, r *http.Request, info *httpapi.
 }
 
 // lookUpName asks the queue about the URL's name. match is nil if jobs have no namespaces there. Only the names of
-// job.ParseName are valid then, because an older queue would run the default job for any other.
+// job.ParseName are valid then, because the queue would run the default job for any other.
 func (j Routes) lookUpName(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, action access.Action,
 ) (name string, match *wire.JobMatch, ok bool) {

@@ -17,7 +17,7 @@ func TestRunIsSubmittedOnlyToMatchedJob(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name       string
-		match      *wire.JobMatch // nil from an older queue
+		match      *wire.JobMatch // nil if jobs have no namespaces
 		wantStatus int
 		wantJob    string
 	}{

@@ -2,13 +2,11 @@ package operatorapi
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/queueclient"
 )
 
 // addSchedules adds a function's scheduled calls to the scaler's explanation.
@@ -23,13 +21,9 @@ func (o Routes) addSchedules(ctx context.Context, f *replica.Function, e *procst
 	if e.Schedules, err = o.Queue.ListCallSchedules(ctx, f.Name()); err == nil {
 		return
 	}
-	problem := "the queue does not respond, so the last result is unknown"
-	if errors.Is(err, queueclient.ErrLeaderTooOld) {
-		problem = "no calls are made until every queue node is upgraded"
-	}
 	for _, entry := range entries {
 		schedule := callview.NewSchedule(entry, time.Now())
-		schedule.Problem = problem
+		schedule.Problem = "the queue does not respond, so the last result is unknown"
 		e.Schedules = append(e.Schedules, schedule)
 	}
 }

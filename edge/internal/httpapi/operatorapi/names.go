@@ -24,9 +24,6 @@ func (o Routes) serveReleaseName(w http.ResponseWriter, r *http.Request, info *h
 		o.Log.Warn("release request to the scaler failed", "name", info.Name, "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The leading scaler, the queue or the Docker agent did not respond in time. Repeat the request."))
-	case response.GetScaler() == "":
-		httpapi.WriteNotImplemented(w,
-			"The leading scaler runs an older release that cannot release names. Upgrade the scalers first.")
 	case response.GetProblem() != "":
 		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT,
 			"The name "+info.Name+" was not released: "+response.GetProblem()+"."))

@@ -479,7 +479,6 @@ func TestRestartIsDelegatedToScaler(t *testing.T) {
 		"refused": {"fibonacci", func(r *wire.ExplainResponse) {
 			r.Problem = "it belongs to someone else"
 		}, 409, "belongs to someone else"},
-		"an old scaler":  {"fibonacci", func(*wire.ExplainResponse) {}, 501, "older release"},
 		"not a function": {"nope", nil, 404, "not-found"},
 	} {
 		fx.onRestart = c.scaler

@@ -111,8 +111,7 @@ func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pa
 }
 
 // checkPausable asks the leading scaler whether it would honor a pause, and gives it the pause's timeout. If not, it
-// writes the error response and returns false. A scaler that is too old to support pausing leaves the Scaler field
-// of its response empty.
+// writes the error response and returns false.
 func (o Routes) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
 	drainTimeoutMs, ok := parseDrainTimeout(w, r)
 	if !ok {
@@ -136,8 +135,6 @@ func (o Routes) checkPausable(w http.ResponseWriter, r *http.Request, f *replica
 	case !response.GetFound():
 		httpapi.Refuse(w, validate.NotFound())
 		return false
-	case response.GetScaler() == "":
-		refusalReason = "the leading scaler runs an older release that would wake it; finish the upgrade first"
 	case refusalReason == "":
 		return true
 	}

@@ -24,15 +24,6 @@ func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 	}
 }
 
-func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
-	t.Parallel()
-	fx := newOperatorFixture(t) // like older releases, the fake scaler ignores CheckPause
-	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "PUT", "/pause/fibonacci")
-	if w.Code != 409 || !strings.Contains(w.Body.String(), "older release") || len(fx.scaleOps) > 0 {
-		t.Errorf("%d %s, stored %v", w.Code, w.Body, fx.scaleOps)
-	}
-}
-
 func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)

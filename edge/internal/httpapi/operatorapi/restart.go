@@ -49,9 +49,6 @@ func (o Routes) serveRestart(w http.ResponseWriter, r *http.Request, info *httpa
 			Title:  "Function cannot be restarted",
 			Detail: f.Name() + " was not restarted: " + response.GetProblem() + ".",
 		})
-	case !response.GetRestarted():
-		httpapi.WriteNotImplemented(w,
-			"The leading scaler runs an older release that cannot restart functions. Upgrade the scalers first.")
 	default:
 		o.Log.Info("operator restarted a function", "fn", f.Name())
 		writeRawJSON(w, response.GetJson())

@@ -24,7 +24,7 @@ type scaleRequest struct {
 	Replicas   *int32 `json:"Replicas"`
 	ForSeconds *int64 `json:"ForSeconds"`
 	Force      bool   `json:"Force"` // stop replicas without waiting for their idle check
-	// untilCalled comes from the query, which older edges ignore, while they reject an unknown field.
+	// untilCalled comes from the query.
 	untilCalled bool
 }
 

@@ -2,7 +2,6 @@ package operatorapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -26,13 +24,9 @@ func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *p
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
 	defer cancel()
 	all, err := o.Queue.ListStreams(ctx)
-	var added []string
 	if err == nil && f.Record().GetListsStreams() {
-		added = describeStreamConflicts(name, f.Spec().SubscribeStreams, all)
-	} else if isDeclared && errors.Is(err, queueclient.ErrLeaderTooOld) {
-		added = []string{function.AnnotationSubscribeStream + " has no effect yet: " + streams.ReasonOutdatedQueue}
+		e.Warnings = append(e.Warnings, describeStreamConflicts(name, f.Spec().SubscribeStreams, all)...)
 	}
-	e.Warnings = append(e.Warnings, added...)
 	e.Warnings = append(e.Warnings, describeFullWindows(name, all, o.api.Projects.Suggester())...)
 }
 

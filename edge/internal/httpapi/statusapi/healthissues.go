@@ -19,8 +19,7 @@ const healthCheckTimeout = 3 * time.Second
 
 // addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
 // if the request has the query parameter "troubles" and the caller may use the operator routes.
-// With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead. An older edge ignores that
-// parameter, and so still reports its issues.
+// With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead.
 func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, info *httpapi.RequestInfo) {
 	if h.HealthChecker == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
 		return

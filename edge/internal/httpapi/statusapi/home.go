@@ -144,7 +144,7 @@ func renderHTML(response procstatus.Overview) string {
 		for _, f := range response.Functions {
 			name := html.EscapeString(f.Name)
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,
-				html.EscapeString(f.Visibility), html.EscapeString(f.Code().Describe(f.Reason)))
+				html.EscapeString(f.Visibility), html.EscapeString(f.ReasonCode.Describe(f.Reason)))
 		}
 		b.WriteString("</table>\n<p>Call a function at <code>/function/{name}/…</code>, or asynchronously at " +
 			"<code>/async-function/{name}/…</code>.</p>\n")

@@ -192,9 +192,6 @@ func (s *Routes) publish(
 	defer cancel()
 	result, err := s.Queue.Publish(ctx, m)
 	switch {
-	case orderingKey != 0 && errors.Is(err, queueclient.ErrLeaderTooOld):
-		streams.WriteProblem(w, streams.Unavailable(httpapi.ReasonNoOrderingKeys))
-		return true
 	case err != nil:
 		s.writeQueueError(w, r, err, publishRetryAdvice)
 		return !errors.Is(err, queueclient.ErrOutcomeUnknown)

@@ -243,7 +243,6 @@ func (s *Routes) queryQueueLeader(
 func (s *Routes) writeQueueError(w http.ResponseWriter, r *http.Request, err error, advice string) {
 	problems := httpapi.QueueProblems{
 		Unreachable: streams.Unavailable(httpapi.ReasonUnreachable),
-		Outdated:    streams.Unavailable(streams.ReasonOutdatedQueue),
 		Full:        streams.Full("too many messages are waiting for the queue. Retry later."),
 	}
 	if errors.Is(err, queueclient.ErrOutcomeUnknown) { // the client knows which requests are changes
