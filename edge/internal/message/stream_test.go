@@ -53,7 +53,7 @@ func TestExternalMessageReachesOnlyPublicSubscribers(t *testing.T) {
 	}
 }
 
-// A record lists no streams after a typo, and while an older scaler leads. That must open no private function.
+// A record lists no streams after a typo. That must open no private function.
 func TestIncompleteRecordAdmitsOnlyDeclaredSubscriptions(t *testing.T) {
 	for _, c := range []struct {
 		streams            string

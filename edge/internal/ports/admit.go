@@ -23,8 +23,6 @@ func (m *Manager) serveTCP(c *net.TCPConn, g *grant) {
 	switch {
 	case !m.admits(g, &caller):
 		err = fmt.Errorf("%s %w", addr, errNotAdmitted)
-	case g.port.Refusal != "":
-		err = errors.New(g.port.Refusal)
 	case caller.May(access.ExceedQuota):
 		err = m.Calls.ServeTCP(m.tcpCtx, c, g.function, g.port, quota.Caller{})
 	default:

@@ -1,10 +1,8 @@
 package ports_test
 
 import (
-	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
@@ -26,45 +24,6 @@ func TestListenersFollowRecords(t *testing.T) {
 		}
 		_, _ = io.WriteString(c, "established connections go on")
 		f.expect(c, "established connections go on")
-	}
-}
-
-func TestRecordOfOlderScalerClosesNoListener(t *testing.T) {
-	t.Parallel()
-	f, server, grant := start(t, edgetest.Config{}), startEcho(t), tcpGrant(t)
-	f.open(record("db", 0, grant), "Listen", "5432/tcp")
-	older := record("db", server.port)
-	older.AssignsPorts = false
-	f.apply(older)
-	f.open(record("later", 0, tcpGrant(t))) // proves that the older record has been processed
-	f.expect(f.dial(internal, grant.Port), greeting)
-	f.expectResponse(f.client(internal), portOf(f.Addr), "", "/function/db/", http.StatusNotFound, "")
-}
-
-func TestAccessRulesFromOlderScalerApplyToKeptPorts(t *testing.T) {
-	t.Parallel()
-	f, server := start(t, edgetest.Config{}), startEcho(t)
-	for i, c := range []struct{ listen, allowFrom, annotation, value, refusal string }{
-		{"80,81/tcp", "all", "RequireKey", "true", "bypass SlimFaas/RequireKey"},
-		{"80,81/tcp", "all", "PathsStartWithVisibility", "Private:/admin", "bypass the private paths"},
-		{"80,81/tcp", "", "DefaultVisibility", "Private", "bypass SlimFaas/DefaultVisibility"},
-		{"80,81/tcp", "internal", "DefaultVisibility", "Private", ""},
-		{"81/tcp", "", "DefaultVisibility", "Private", ""},
-	} {
-		name, grant := fmt.Sprint("app-", i), tcpGrant(t)
-		f.open(record(name, server.port, grant), "Listen", c.listen, "TcpAllowFrom", c.allowFrom)
-		applyOlder := func(annotations ...string) {
-			older := record(name, server.port)
-			older.AssignsPorts = false
-			f.apply(older, annotations...)
-			f.open(record("later", 0, tcpGrant(t))) // proves that the older record has been processed
-		}
-		applyOlder(c.annotation, c.value)
-		if c.refusal != "" {
-			f.expectDropped(f.dial(internal, grant.Port), c.refusal)
-			applyOlder()
-		}
-		f.expect(f.dial(internal, grant.Port), greeting)
 	}
 }
 

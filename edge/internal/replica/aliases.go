@@ -20,7 +20,7 @@ func (s *Set) updateAlias(f *Function, previous, current *wire.FunctionRecord) {
 }
 
 // IsOfOtherProject reports whether f belongs to a Compose project other than the given one. It is false if either is
-// unknown, as with a scaler of an older release.
+// unknown.
 func (f *Function) IsOfOtherProject(project string) bool {
 	own := f.Record().GetProject()
 	return project != "" && own != "" && own != project

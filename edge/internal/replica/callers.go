@@ -15,7 +15,7 @@ import (
 type addressOwner struct {
 	namespace             string
 	isTrusted             bool   // a replica of a Trusted function, or a job run
-	systemNamespace       string // the namespace that SlimFaas runs in; empty if the scaler is too old to publish it
+	systemNamespace       string // the namespace that SlimFaas runs in; empty if the record names none
 	trustsOtherNamespaces bool   // the installation treats callers from any namespace as internal
 	mayRelay              bool   // a function's replica whose address, according to its platform, is its own
 	isStopping            bool

@@ -23,6 +23,8 @@ func TestCrashLoopDetection(t *testing.T) {
 		crashedReplica := func(n, crashCount int) *wire.Replica {
 			r := newReplica(n, pending)
 			r.Detail = fmt.Sprintf("exit status 1; crash %d, again in 4s", crashCount)
+			r.Cause = "Crashed"
+			r.CrashCount = uint32(crashCount)
 			return r
 		}
 		checkState := func(wantCrashLoop, wantCanStart bool) {

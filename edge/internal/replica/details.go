@@ -40,10 +40,7 @@ func redactRecord(record *wire.FunctionRecord) *wire.FunctionRecord {
 	}
 	record = proto.CloneOf(record)
 	for _, r := range record.GetReplicas() {
-		condition := r.Condition() // an older scaler's is derived from the detail
-		r.Cause = string(condition.Cause)
-		r.CrashCount = uint32(condition.CrashCount)
-		r.Detail = redactDetail(condition.Cause, condition.Detail)
+		r.Detail = redactDetail(function.Cause(r.GetCause()), r.GetDetail())
 	}
 	if start := record.GetLastFailedStart(); start != nil {
 		start.Detail = redactDetail(function.Cause(start.GetCause()), start.GetDetail())

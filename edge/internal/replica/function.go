@@ -246,7 +246,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	newSnapshot.history = oldSnapshot.history.withRecord(rec, time.Now())
 	newSnapshot.grants = oldSnapshot.grants
 	if rec != oldSnapshot.detailedRecord {
-		newSnapshot.grants = oldSnapshot.grants.withRecord(rec, spec)
+		newSnapshot.grants = newPortGrants(rec, spec)
 	}
 	newStates := map[string]*replicaState{}
 	// addReplica adds r to the new snapshot. sourceHint is nil if r comes from the record.

@@ -4,8 +4,8 @@ import "net/netip"
 
 // DataNamespaceOf returns the namespace that scopes the data API's private keys for a caller at addr. The
 // empty string stands for the namespace that SlimFaas runs in, and is also returned for a caller that is not
-// a trusted function. ok is false if the namespace cannot be determined: either the leading scaler is too old
-// to publish the namespace of SlimFaas, or replicas in two namespaces share the address.
+// a trusted function. ok is false if the namespace cannot be determined: either the caller's record does not
+// name the namespace of SlimFaas, or replicas in two namespaces share the address.
 func (s *Set) DataNamespaceOf(addr netip.Addr) (namespace string, ok bool) {
 	found := false
 	for _, owner := range s.ownersOf(addr) {

@@ -27,30 +27,23 @@ type Port struct {
 	AllowNamespace bool // also admit the pods of the function's namespace
 	WakeOnData     bool // hold a TCP connection until its first byte before waking the function
 	ProxyProtocol  bool // send a PROXY protocol header to the replica
-	// Refusal, if not empty, says why the function's access rules have come to forbid this TCP port.
-	Refusal string
 	// GrantedIn is the version of the record that has the grant. While a port moves between two functions, both may
 	// list it, and the newer grant takes precedence.
 	GrantedIn *wire.Version
 }
 
-// portGrants is what a function's records have said about its ports.
+// portGrants is what a function's record says about its ports.
 type portGrants struct {
 	ports   []*Port
 	tcpOnly bool
-	spec    *function.Specification // of the record that has the grants; nil without ports
 	// namespacePods is the result of indexAddresses for the pods of the function's namespace.
 	namespacePods map[netip.Addr]int64
 }
 
-// withRecord returns the grants after rec has arrived. A scaler that does not know about ports closes none.
-func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specification) portGrants {
+// newPortGrants returns the grants in rec, whose specification is spec.
+func newPortGrants(rec *wire.FunctionRecord, spec *function.Specification) portGrants {
 	if rec.GetDeleted() {
 		return portGrants{}
-	}
-	if !rec.GetAssignsPorts() {
-		g.namespacePods = nil // nothing would report their exit
-		return g.withAccessRules(spec)
 	}
 	next := portGrants{tcpOnly: spec.TCPOnly, namespacePods: indexAddresses(rec.GetNamespacePods())}
 	for _, grant := range rec.GetPorts() {
@@ -75,35 +68,9 @@ func (g portGrants) withRecord(rec *wire.FunctionRecord, spec *function.Specific
 				port.AllowFrom = append(port.AllowFrom, network)
 			}
 		}
-		next.ports, next.spec = append(next.ports, port), spec
+		next.ports = append(next.ports, port)
 	}
 	return next
-}
-
-// withAccessRules sets the Refusal of each TCP port from the specification of a scaler that does not know about ports.
-// The fields that such a specification lacks are taken from the one that came with the grants.
-func (g portGrants) withAccessRules(spec *function.Specification) portGrants {
-	if len(g.ports) == 0 {
-		return g
-	}
-	rules := *spec
-	rules.Listen = g.spec.Listen
-	rules.TCPOptions = g.spec.TCPOptions
-	rules.TCPOnly = g.tcpOnly
-	all := make([]function.ListenPort, len(g.ports))
-	for i, port := range g.ports {
-		all[i] = function.ListenPort{Port: port.Number, ReplicaPort: port.ReplicaPort, TCP: port.TCP}
-	}
-	g.ports = slices.Clone(g.ports)
-	for i, port := range g.ports {
-		if port.TCP {
-			checked := *port
-			// No option names the port of a Service, so it gets those for all ports.
-			checked.Refusal = rules.PortRefusal(all[i], rules.TCPOptionsFor(port.Number), all)
-			g.ports[i] = &checked
-		}
-	}
-	return g
 }
 
 // Ports returns the function's edge ports. The caller must not modify them.

@@ -77,8 +77,8 @@ func awaitedReplicas(now time.Time, rec *wire.FunctionRecord, spec *function.Spe
 	return starts
 }
 
-// earliestStart returns when a replica that awaits its address could begin to run. It is zero for the pod of an older
-// scaler, so that no publisher counts as older.
+// earliestStart returns when a replica that awaits its address could begin to run. It is zero if the scaler does not
+// know, so that no publisher counts as older.
 func earliestStart(now time.Time, r *wire.Replica) time.Time {
 	if r.GetIdentity() == nil {
 		return now

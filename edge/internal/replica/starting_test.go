@@ -49,7 +49,7 @@ func (p *publisherScene) act(t *testing.T, step string) {
 		p.scheduledAt = time.Now()
 	case "schedule, by a fast clock":
 		p.scheduledAt = time.Now().Add(time.Hour)
-	case "start, by an older scaler":
+	case "start at an unknown time":
 		starting.Replicas[0].Identity.PendingSinceUnixMs = 0
 		apply(starting)
 	case "connect":
@@ -107,7 +107,7 @@ func TestPublisherWaitsOnlyForReplicasThatItMayBe(t *testing.T) {
 		"a record that comes late":       {[]string{"schedule", "connect", "wait", "start"}, held},
 		"a run's record that comes late": {[]string{"schedule", "connect", "wait", "start a run"}, held},
 		"older than a late record's pod": {[]string{"connect", "schedule", "wait", "start"}, 0},
-		"a pod of unknown age":           {[]string{"connect", "start, by an older scaler"}, held},
+		"a pod of unknown age":           {[]string{"connect", "start at an unknown time"}, held},
 		"a pod from the future":          {[]string{"schedule, by a fast clock", "start", "connect"}, held},
 		"first listed as a mere pod":     {[]string{"schedule", "connect", "list pod", "start"}, held},
 

@@ -255,6 +255,8 @@ func TestWaking(t *testing.T) {
 		for crashCount := range 4 {
 			r := newReplica(1, pending)
 			r.Detail = fmt.Sprint("exit status 1; crash ", crashCount)
+			r.Cause = "Crashed"
+			r.CrashCount = uint32(crashCount)
 			fx.applyRecord(1, 1, r)
 			time.Sleep(time.Second)
 		}
