@@ -86,7 +86,7 @@ func prepareUninstall(
 		progress, current, err := readWakeProgress(ctx, queue)
 		if len(current) > 0 {
 			services = current
-			progress.Services = nil // handOverServices names them, unless the scaler is too old for a handover
+			progress.Services = nil // handOverServices names them
 		}
 		if len(services) > 0 && time.Now().After(handoverAt) {
 			stopWaiting()

@@ -8,7 +8,7 @@ import (
 )
 
 // internalCIDRsWarning returns a warning if the configuration seems to rely on EDGE_INTERNAL_CIDRS granting
-// operator permissions, as it did in earlier releases. Otherwise it returns "".
+// operator permissions, which it does not. Otherwise it returns "".
 func internalCIDRsWarning(c app.Access) string {
 	hasRemoteNetwork := slices.ContainsFunc(c.InternalCIDRs, func(n netip.Prefix) bool { return !n.Addr().IsLoopback() })
 	if !hasRemoteNetwork || len(c.OperatorCIDRs) > 0 || c.OperatorKeysFile != "" {

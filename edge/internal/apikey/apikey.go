@@ -95,7 +95,7 @@ func (k *Keys) reload() (changed bool, err error) {
 // lineDiagnostics are messages about lines that do not make the file unusable.
 type lineDiagnostics struct {
 	warnings    []string // for lines that are used, but probably contain a mistake
-	skipReasons []string // for invalid lines that are skipped, not fatal, because earlier releases accepted them
+	skipReasons []string // for invalid lines that are skipped, not fatal, because existing files may have them
 }
 
 // parse parses the content of a key file. Errors and diagnostics identify a line by its number and never

@@ -176,8 +176,7 @@ func markActive(next http.Handler) http.Handler {
 }
 
 // Listen opens the listeners. If the address of the workers' WebSocket listener is in use, it only logs a
-// warning: earlier releases had no such listener, so two existing edges on one machine may both have the
-// default address.
+// warning: two edges on one machine may both have the default address.
 func (a *App) Listen(ctx context.Context) error {
 	var workerErr error
 	if address := a.options.webSocketAddress(); address != "" {

@@ -199,7 +199,7 @@ func publishFunctions(t *testing.T, a *App, ports []*wire.PortGrant) {
 		Replicas: []*wire.Replica{
 			{Name: "crashed", State: pending, Cause: "Crashed", CrashCount: 1, Detail: "exit status 1: " + marker},
 			{Name: "unhealthy", State: pending, Cause: "Unhealthy", Detail: "its health check failed: " + marker},
-			{Name: "of-older-scaler", State: pending, Detail: marker + "; crash 2"},
+			{Name: "without-cause", State: pending, Detail: marker + "; crash 2"},
 		},
 	}, map[string]string{
 		"SlimFaas/Host": "shop.localhost", "SlimFaas/WaitingPage": "true", "SlimFaas/SubscribeEvents": "Public:shop",

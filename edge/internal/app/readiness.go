@@ -20,7 +20,6 @@ var errStopping = errors.New("stopping")
 //
 // Kubernetes itself takes a deleted pod out of its Services. If that was the last edge of a node, kube-proxy still
 // gives it the connections of a load balancer that has not noticed yet, but only while it passes its readiness probe.
-// The check is a query parameter, so that an older edge treats it as /ready.
 type servingProbe struct {
 	isUsed, isDelayOver atomic.Bool
 }

@@ -109,8 +109,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 }
 
 // listenForPeers opens the listener for other edges. Without TLS it binds to loopback, unless EDGE_INSECURE
-// is set. If the port is in use, it picks a free one: earlier releases had no such listener, so two existing
-// edges on one machine may both have the default port.
+// is set. If the port is in use, it picks a free one: two edges on one machine may both have the default port.
 func (a *App) listenForPeers(ctx context.Context) error {
 	address := a.options.Workers.PeerAddress
 	if address == "" || address == "none" {

@@ -160,7 +160,7 @@ func (c *Collector) pollEdges(ctx context.Context, functions []string) {
 			stopWaiting()
 		}
 	}
-	defer c.Edge.SubscribeLoadReports(apply)() // older edges respond to a query here too
+	defer c.Edge.SubscribeLoadReports(apply)() // for the full reports, if requestLoad cannot send a query
 	for range maxReportRequests {
 		defer c.requestLoad(functions, apply)() // a late reply still counts
 		if !notify.Sleep(waitCtx, reportTimeout) {

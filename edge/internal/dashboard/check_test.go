@@ -82,6 +82,8 @@ func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 		crashed := replicasInStates(startingState)
 		ready := replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
 		crashed[0].Detail = "crash 1"
+		crashed[0].Cause = string(function.CauseCrashed)
+		crashed[0].CrashCount = 1
 		for i, step := range []struct {
 			replicas []*wire.Replica
 			seconds  time.Duration

@@ -51,8 +51,12 @@ func TestStatesOfFunctions(t *testing.T) {
 	)
 	timedOut := replicasInStates(pending)
 	timedOut[0].Detail = "start timed out: not ready for 2m; crash 1, restarting in 1s"
+	timedOut[0].Cause = string(function.CauseStartTimeout)
+	timedOut[0].CrashCount = 1
 	crashing := replicasInStates(pending)
 	crashing[0].Detail = "back-off: CrashLoopBackOff"
+	crashing[0].Cause = string(function.CauseCrashed)
+	crashing[0].CrashCount = 1
 	for name, c := range map[string]struct {
 		record     *wire.FunctionRecord
 		state      dashboard.State
@@ -106,9 +110,8 @@ func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 		record *wire.FunctionRecord
 		idle   bool
 	}{
-		"Idle field is set":                       {&wire.FunctionRecord{Reason: "any words", Idle: true}, true},
-		"older scaler sends only the reason text": {&wire.FunctionRecord{Reason: "it was active within its idle time"}, true},
-		"awake for another reason":                {&wire.FunctionRecord{Reason: "called"}, false},
+		"idle":                     {&wire.FunctionRecord{Reason: "any words", ReasonCode: "Idle"}, true},
+		"awake for another reason": {&wire.FunctionRecord{Reason: "called"}, false},
 	} {
 		c.record.Name, c.record.Wanted, c.record.Replicas = name, 1, replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
 		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.IsIdle != c.idle {
@@ -121,10 +124,10 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		collector := newCollector(&wire.FunctionRecord{
-			Name:     "f",
-			Wanted:   1,
-			Idle:     true,
-			Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+			Name:       "f",
+			Wanted:     1,
+			ReasonCode: string(function.CodeIdle),
+			Replicas:   replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 		f, _ := collector.Functions.Get("f")
 		collector.Collect(time.Now())
@@ -235,10 +238,10 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		collector := newCollector(&wire.FunctionRecord{
-			Name:     "f",
-			Wanted:   1,
-			Idle:     true,
-			Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+			Name:       "f",
+			Wanted:     1,
+			ReasonCode: string(function.CodeIdle),
+			Replicas:   replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 		peer1 := &fakePeer{name: "one", startedAt: time.Now(), finishedCalls: 1000}
 		peer2 := &fakePeer{name: "two", startedAt: time.Now(), finishedCalls: 70}

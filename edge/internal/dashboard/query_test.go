@@ -27,7 +27,6 @@ type edgeTier struct {
 	backlog     wire.DemandReport
 	subscriber  atomic.Pointer[func(*wire.LoadReport)]
 	loadsPassed atomic.Int64 // entries in the replies to queries
-	peersAreOld bool         // the other edges respond to a query with full reports
 	queryErr    error
 }
 
@@ -72,10 +71,6 @@ func (tier *edgeTier) RequestLoadReports() {
 func (tier *edgeTier) QueryLoad(functions []string, handle func(*wire.LoadReport)) (func(), error) {
 	if tier.queryErr != nil {
 		return nil, tier.queryErr
-	}
-	if tier.peersAreOld {
-		tier.RequestLoadReports()
-		return func() {}, nil
 	}
 	for _, tracker := range tier.trackers {
 		tracker.Query(functions, func(m *wire.LoadReport) error {
@@ -150,10 +145,6 @@ func TestScrapeFindsIssuesOfAllEdgesWithoutFullReports(t *testing.T) {
 			tier.queueCalls()
 			tier.peers[1].Outcomes.RecordAttempt(200, time.Millisecond)
 		}, nil, 2},
-		"older edges publish full reports": {func(tier *edgeTier) {
-			tier.failCalls()
-			tier.peersAreOld = true
-		}, failing, 0},
 		"the query cannot be sent": {func(tier *edgeTier) {
 			tier.failCalls()
 			tier.queryErr = errors.New("too large")

@@ -28,14 +28,6 @@ func TestSnapshotHasAddressAndWarning(t *testing.T) {
 	}
 }
 
-func TestSnapshotTranslatesReasonOfOlderScaler(t *testing.T) {
-	t.Parallel()
-	collector := newCollector(&wire.FunctionRecord{Name: "shop", Reason: "it sleeps: nobody calls it"})
-	if got := collector.Collect(time.Now()).Functions[0].Reason; got != "no recent calls" {
-		t.Errorf("Reason = %q, want no recent calls", got)
-	}
-}
-
 func TestSnapshotSaysWhyFunctionIsUnreachable(t *testing.T) {
 	t.Parallel()
 	collector := newCollector(&wire.FunctionRecord{Name: "db", Unreachable: "it is remote"})

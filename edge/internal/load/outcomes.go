@@ -38,9 +38,6 @@ func encodeOutcomes(calls health.RecentCalls, now time.Time) *wire.Outcomes {
 // DecodeOutcomes returns the recent call outcomes in another edge's report, which arrived at receivedAt.
 func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.RecentCalls {
 	outcomes := load.GetOutcomes()
-	if outcomes == nil { // older edges report no outcomes; assume that the last activity was an async attempt
-		return health.RecentCalls{LastAttemptAt: timeFromAge(receivedAt, load.GetAgeMs()+1)}
-	}
 	calls := health.RecentCalls{
 		LastAttemptAt:       timeFromAge(receivedAt, outcomes.GetAttemptAgeMs()),
 		PeakAttemptDuration: time.Duration(outcomes.GetAttemptTakesMs()) * time.Millisecond,

@@ -9,8 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// flushTimeout limits the wait for an edge or scaler that does not respond, such as one from an older
-// release.
+// flushTimeout limits the wait for an edge or scaler that does not respond.
 const flushTimeout = 500 * time.Millisecond
 
 // FlushAll asks all edges and the leading scaler to submit their statistics to the queue now. It waits until

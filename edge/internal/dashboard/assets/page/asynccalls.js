@@ -70,7 +70,7 @@ export class Calls extends Component {
 
   render({ functions, id, name = "", state, now }, { search, isIdle }) {
     if (id) return html`<${Call} key=${id} id=${id} now=${now} />`;
-    const asked = state === "Waiting" ? "Delayed" : state; // from an older link
+    const asked = state === "Waiting" ? "Delayed" : state; // a bookmark may have this name
     const byDefault = isIdle ? "Finished" : "Pending";
     const chosen = Object.hasOwn(filters, asked) ? asked : byDefault;
     const names = [...new Set([...functions.keys(), name])].filter(Boolean).sort();

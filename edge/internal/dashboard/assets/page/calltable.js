@@ -115,7 +115,7 @@ export class CallTable extends Polled {
     const list = async (more) => {
       const response = await send("GET", `async-calls?${new URLSearchParams({ ...query, limit, ...more })}`);
       this.retention = response.headers.get("SlimFaas-Retention");
-      return (await response.json()).filter(({ Id }) => Id.endsWith(query.shortId ?? "")); // an older queue ignores it
+      return response.json();
     };
     if (query.state === "Dead" && !query.function) {
       const counts = await request("GET", "dead-letters");

@@ -19,7 +19,7 @@ export function columnWidth({ Range, Since, Now }) {
 }
 
 // columns starts at the first step with data. Columns are aligned to round times, so that their values stay stable
-// as time passes. The queue normally sends one step per column. An older queue sends narrower steps, whose counts
+// as time passes. The queue normally sends one step per column. If its steps are narrower, their counts
 // and means are merged here. Percentiles cannot be merged, so such columns have none.
 export function columns(history) {
   const { From, Step, Since, Now } = history;

@@ -31,7 +31,7 @@ function describeSchedule({ Method, Path, Schedule, TimeZone, NextAt, Problem, L
 }
 
 // listSettings returns the rows to show, each as [title, value, the annotation that sets it]. s is the edge's view
-// of the function's annotations, and explanation the scaler's, which may be missing or from an older release.
+// of the function's annotations, and explanation the scaler's, which may be missing.
 function listSettings(s, explanation, noCalls) {
   const delays = s.RetryDelaysSeconds ?? [];
   const busy = s.BusyStatuses ?? [];
