@@ -137,9 +137,6 @@ With --async, queue the call and print its ID, which "` + cs.program + ` calls I
 			if resp.StatusCode >= http.StatusBadRequest {
 				return errors.New("the function responded with " + resp.Status)
 			}
-			if *orderingKey != "" && resp.Header.Get(wire.HeaderOrderingKey) == "" {
-				return errors.New("the call is queued without its ordering key, because the edge runs an older release")
-			}
 			return nil
 		})
 	}

@@ -28,7 +28,7 @@ const (
 // cannedResponses maps a method and path to the fake edge's response body. The integration tests run the same
 // commands against a real edge.
 var cannedResponses = map[string]string{
-	"GET /":                        `{"Version":"v1","Functions":[{"Name":"fib","State":"Asleep","Reason":"it sleeps: nobody calls it","Visibility":"Public","NumberReady":0,"NumberRequested":0}]}`,
+	"GET /":                        `{"Version":"v1","Functions":[{"Name":"fib","State":"Asleep","Reason":"it sleeps: nobody calls it","ReasonCode":"Asleep","Visibility":"Public","NumberReady":0,"NumberRequested":0}]}`,
 	"GET /status-function/fib":     `{}`,
 	"GET /status-function/private": `{}`,
 	"GET /explain/busy": `{"Function":"busy","Replicas":{"Wanted":4,"Ready":4},"Reason":"rps asks for 4 replicas","Scaling":{"Wanted":4,"Replicas":4,"Signals":[{"Name":"rps","Formula":"200 ÷ 50 = 4 replicas"}],` +
@@ -39,8 +39,9 @@ var cannedResponses = map[string]string{
 	"GET /explain/job/greet":  `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + callID + `","State":"Queued","Why":"it waits for fib"}]}`,
 	"POST /wake-function/fib": "",
 	"PUT /scale/fib":          `{"Decision":0}`,
-	"POST /restart/fib":       `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
-	"POST /restart/web":       `{"Replicas":{"Wanted":0}}`,
+	"POST /restart/fib": `{"Restarting":true,"Replicas":{"Wanted":1},"AwaitsOpenCalls":true,` +
+		`"Awaited":["1 open on fib-0 at edge-0"]}`,
+	"POST /restart/web": `{"Replicas":{"Wanted":0}}`,
 	"GET /async-calls": `[{"Id":"` + callID +
 		`","Function":"fib","State":"Waiting","StartedAt":"2026-01-02T03:04:05.000Z","Tries":1,"MaxTries":3,"LastStatus":503}]`,
 	"GET /dead-letters":      `[{"Function":"fib","Dead":1}]`,
@@ -221,9 +222,8 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"logs fib --tail all", 0, "fib says hello\n", ""},
 		{"logs fib --tail 10001", 2, "", "a number from 0 to 10000"},
 		{"logs fib --since yesterday", 2, "", "--since must be a duration"},
-		// Like an edge of an older release, the fake ignores these options.
-		{"logs fib --since 5m", 1, "", "the edge runs an older version"},
-		{"logs greet --timestamps", 1, "", "the edge runs an older version"},
+		{"logs fib --since 5m", 0, "fib says hello\n", ""},
+		{"logs greet --timestamps", 0, "hello\n", ""},
 		{"logs greet", 0, "hello\n", ""},
 		{"logs greet " + callID + " -f", 0, "hello\n", ""},
 		{"logs greet nope", 1, "", `run "nope" of job "greet" not found`},

@@ -124,7 +124,7 @@ func printDataEntries(c *cobra.Command, entries []data.ListEntry, limit int) err
 		if expiresAt := item.ExpiresAt(); !expiresAt.IsZero() {
 			expiry = "in " + formatDuration(max(time.Until(expiresAt), 0))
 		}
-		size := "-" // older queue nodes report no sizes
+		size := "-"
 		if item.Size != nil {
 			size = progress.FormatSize(int64(*item.Size))
 		}

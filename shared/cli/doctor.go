@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
-// doctorPath is the URL path for the checks. An older edge ignores "checks" and returns only its health issues.
+// doctorPath is the URL path for the checks.
 const doctorPath = overviewPath + "&checks"
 
 // The values of doctorCheck.Status.
@@ -86,8 +86,8 @@ one about a stream that nobody reads, is not a problem.`,
 			if err := e.DoJSON(ctx, http.MethodGet, path, nil, &response); err != nil {
 				return err
 			}
-			if response.Checks == nil && response.Issues == nil {
-				return e.operatorOnlyOrOutdatedError()
+			if response.Checks == nil {
+				return e.operatorOnlyError()
 			}
 			report := doctorReport{URL: e.url}
 			for _, check := range response.allChecks(obs.Version) {
@@ -112,21 +112,9 @@ one about a stream that nobody reads, is not a problem.`,
 	return c
 }
 
-// allChecks returns the edge's checks, with the comparison of its version with the command's added. For an
-// older edge, it makes checks of what that reports.
+// allChecks returns the edge's checks, with the comparison of its version with the command's added.
 func (r doctorResponse) allChecks(commandVersion string) []function.Check {
 	checks := r.Checks
-	if checks == nil {
-		tooOld := []string{"The edge's release is too old to report this."}
-		checks = []function.Check{
-			{Name: "versions", Unchecked: []string{"The edge's release is too old to report the other programs' versions."}},
-			{Name: "health", Summary: "the edge reports no problem", Issues: r.Issues},
-			{Name: "annotations", Unchecked: []string{"The edge's release is too old to report misspelt annotations."}},
-		}
-		for _, name := range []string{"disk", "clocks", "certificates", "permissions", "security"} {
-			checks = append(checks, function.Check{Name: name, Unchecked: tooOld})
-		}
-	}
 	words := strings.Fields(r.Version)
 	i := slices.IndexFunc(checks, func(check function.Check) bool { return check.Name == "versions" })
 	if i >= 0 && len(words) > 1 && words[1] != commandVersion {

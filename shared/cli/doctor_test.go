@@ -38,7 +38,7 @@ func TestDoctorOutput(t *testing.T) {
 		{"problems as JSON", "doctor --json", withChecks(withCrashes(1), disk)},
 		{"ignored", "doctor --ignore no-api-keys", withChecks(noKeys)},
 		{"incomplete", "doctor", withChecks(disk)},
-		{"older edge", "doctor", `{"Version":"edge v0.1.0 go1 linux/amd64","Troubles":[` + crash + `]}`},
+		{"another version", "doctor", strings.Replace(withChecks(queue), "edge "+obs.Version, "edge v0.1.0", 1)},
 		{"many of one kind", "doctor", withChecks(withCrashes(12))},
 		{"no reason", "doctor", withChecks(strings.Replace(noKeys, "Anyone can wake functions.", "", 1))},
 	} {

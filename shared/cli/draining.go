@@ -54,10 +54,9 @@ func (f *drainFlags) query(c *cobra.Command) (string, error) {
 
 // drainProgress tells the user what a restart or pause waits for, and what it has cut.
 type drainProgress struct {
-	out          io.Writer
-	startedAt    time.Time
-	wantsTimeout bool // a timeout was sent, and the user has not been told that it is ignored
-	needsHint    bool // no timeout was sent, and the user has not been told about the flags
+	out       io.Writer
+	startedAt time.Time
+	needsHint bool // no timeout was sent, and the user has not been told about the flags
 
 	waitingFor   string
 	waitingSince time.Time
@@ -66,7 +65,7 @@ type drainProgress struct {
 }
 
 func newDrainProgress(c *cobra.Command, query string) *drainProgress {
-	return &drainProgress{out: c.ErrOrStderr(), startedAt: time.Now(), wantsTimeout: query != "", needsHint: query == ""}
+	return &drainProgress{out: c.ErrOrStderr(), startedAt: time.Now(), needsHint: query == ""}
 }
 
 // print writes what is new in the function's latest explanation.
@@ -90,7 +89,7 @@ func (p *drainProgress) print(state *explanation) {
 	switch {
 	case text == "" || text == p.printedWait:
 		return
-	case state.isWaitingForCalls():
+	case state.AwaitsOpenCalls:
 		fmt.Fprintln(p.out, "waiting for running calls: "+text)
 	case time.Since(p.waitingSince) >= quietFor:
 		fmt.Fprintln(p.out, "waiting: "+text)
@@ -101,10 +100,5 @@ func (p *drainProgress) print(state *explanation) {
 	if p.needsHint && state.DrainTimeoutSeconds == nil && state.Replicas.Draining > 0 {
 		p.needsHint = false
 		fmt.Fprintln(p.out, "to limit the wait, repeat the command with --timeout 30s, or with --force to end the calls now")
-	}
-	if p.wantsTimeout && state.DrainTimeoutSeconds == nil {
-		p.wantsTimeout = false
-		fmt.Fprintln(p.out, "warning: --timeout or --force is not in effect, because the edge or the scaler runs an "+
-			"older release")
 	}
 }

@@ -17,7 +17,7 @@ func TestRestartAndPauseSendTheirTimeoutAndShowCuts(t *testing.T) {
 		stderr      string
 	}{
 		{"restart fib", "", 0, "waiting for running calls: 1 open on fib-0\nfib-0 was stopped\n"},
-		{"restart fib --timeout 1m30s", "timeout=90", 0, "--timeout or --force is not in effect"},
+		{"restart fib --timeout 1m30s", "timeout=90", 0, "fib-0 was stopped\n"},
 		{"pause fib --force", "timeout=0", 0, "fib-0 was stopped\n"},
 		{"pause fib --timeout 500ms", "timeout=0.5", 0, "fib-0 was stopped\n"},
 		{"pause fib --timeout 1s --force", "", 2, "either"},
@@ -32,7 +32,7 @@ func TestRestartAndPauseSendTheirTimeoutAndShowCuts(t *testing.T) {
 			if r.URL.RawQuery != c.query {
 				t.Errorf("%s: the query is %q, want %q", c.args, r.URL.RawQuery, c.query)
 			}
-			io.WriteString(w, `{"Restarting":true,"Awaited":["1 open on fib-0"]}`)
+			io.WriteString(w, `{"Restarting":true,"Awaited":["1 open on fib-0"],"AwaitsOpenCalls":true}`)
 		}))
 		status, _, stderr := runCommand(t, server.URL, strings.Fields(c.args)...)
 		server.Close()

@@ -19,19 +19,11 @@ import (
 // explanation is the response of /explain, with the methods that print it.
 type explanation procstatus.Explanation
 
-func (result *explanation) code() function.ReasonCode {
-	return (*procstatus.Explanation)(result).Code()
-}
-
-func (result *explanation) isWaitingForCalls() bool {
-	return (*procstatus.Explanation)(result).IsWaitingForCalls()
-}
-
 // sleepsInMs returns the time until an idle function scales to zero. The result is not positive if that is
 // not expected.
 func (result *explanation) sleepsInMs() int64 {
 	activity := &result.Inputs
-	if result.code() != function.CodeIdle || activity.ReplicasMin > 0 || activity.LastActiveAgoMs == nil {
+	if result.ReasonCode != function.CodeIdle || activity.ReplicasMin > 0 || activity.LastActiveAgoMs == nil {
 		return 0
 	}
 	return int64(activity.IdleTimeoutSeconds)*1000 - *activity.LastActiveAgoMs

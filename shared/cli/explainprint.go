@@ -79,7 +79,7 @@ func (result *explanation) describeState(listedState string) string {
 		return "is awake"
 	case len(result.Problems) > 0:
 		return "is misconfigured"
-	case result.Replicas.Draining > 0 && result.isWaitingForCalls():
+	case result.Replicas.Draining > 0 && result.AwaitsOpenCalls:
 		return "is draining"
 	case result.Replicas.Requested > 0:
 		return "is not ready"
@@ -95,7 +95,7 @@ func (result *explanation) describeCause(listedState string) string {
 	if result.failsToStart(listedState) {
 		return result.NotReadyReasons[0]
 	}
-	return cmp.Or(result.code().Describe(result.Reason), "reason unknown")
+	return cmp.Or(result.ReasonCode.Describe(result.Reason), "reason unknown")
 }
 
 // failsToStart reports whether the function should be awake, but is not ready for a known reason.
@@ -113,7 +113,7 @@ func (result *explanation) describeNext(listedState string) string {
 			next += " or busy"
 		}
 	}
-	if result.code() == function.CodeIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
+	if result.ReasonCode == function.CodeIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
 		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
 	}
 	if listedState == "Crashing" && result.Pause == nil {
@@ -183,8 +183,8 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	activity := &result.Inputs
 	rows.add("Replicas", formatLabeledCounts("desired", result.Replicas.Requested, "ready", result.Replicas.Ready,
 		"starting", result.Replicas.Starting, "draining", result.Replicas.Draining))
-	if result.failsToStart(listedState) && result.code() != function.CodeIdle {
-		rows.add("Reason", result.code().Describe(result.Reason))
+	if result.failsToStart(listedState) && result.ReasonCode != function.CodeIdle {
+		rows.add("Reason", result.ReasonCode.Describe(result.Reason))
 	}
 	rows.add("Scaled by", result.ScaledBy)
 	if activity.Connections > 0 {
@@ -227,7 +227,7 @@ func (result *explanation) describeNextAttempt() string {
 	switch activity := &result.Inputs; {
 	case activity.NextAttemptInMs == nil:
 		return ""
-	case result.code() == function.CodePaused:
+	case result.ReasonCode == function.CodePaused:
 		return "not while the function is paused"
 	case *activity.NextAttemptInMs > 0:
 		return "in " + formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond)

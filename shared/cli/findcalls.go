@@ -3,13 +3,10 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -83,12 +80,9 @@ func (e *Edge) expandShortID(ctx context.Context, c *cobra.Command, short string
 		return "", nil
 	}
 	list, err := e.fetchCalls(ctx, url.Values{"shortId": {short}})
-	differs := func(call asyncCall) bool { return !strings.HasSuffix(call.ID, strings.ToLower(short)) }
 	switch {
 	case err != nil:
 		return "", err
-	case slices.ContainsFunc(list.calls, differs):
-		return "", errors.New("the queue runs an older release, which cannot search; give the whole ID")
 	case len(list.calls) == 1:
 		return list.calls[0].ID, nil
 	case len(list.calls) == 0:

@@ -19,7 +19,6 @@ func TestCallsByShortID(t *testing.T) {
 		"/async-calls?shortId=00f9a310":            "[" + call(prefix+"00f9a310") + "]",
 		"/async-calls/" + prefix + "00f9a310":      call(prefix + "00f9a310"),
 		"/async-calls?shortId=22222222":            "[" + call(prefix+"22222222") + "," + call("other22222222") + "]",
-		"/async-calls?shortId=01d01d01":            "[" + call(prefix+"00f9a310") + "]", // an older queue ignores it
 		"/async-calls?shortId=deadbeef":            "[" + call(prefix+"deadbeef") + "]",
 		"/status-function/deadbeef":                "{}",
 		"/async-calls?function=0ddba110&limit=1":   "[" + call("removed") + "]",
@@ -34,7 +33,6 @@ func TestCallsByShortID(t *testing.T) {
 		{"calls 00f9a310 --retry", "is due now", "POST /async-calls/retry?id=" + prefix + "00f9a310", 0},
 		{"calls rm 00f9a310", "cancelled", "DELETE /async-calls/" + prefix + "00f9a310", 0},
 		{"calls 22222222 --cancel", "other22222222", "", 1},
-		{"calls 01d01d01 --cancel", "older release", "", 1},
 		{"calls 33333333 --cancel", "no call has this short ID", "", 1},
 		{"calls 0ddba110", "removed", "", 0},
 		{"calls deadbeef", "No pending async calls.", "", 0},

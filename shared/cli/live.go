@@ -27,7 +27,7 @@ var errStreamIdle = errors.New("the edge stopped sending updates")
 type liveState struct {
 	NowUnixMs int64
 	System    *procstatus.System
-	Issues    []function.Issue // nil if the edge is too old to report issues
+	Issues    []function.Issue
 	Functions []procstatus.FunctionRow
 }
 

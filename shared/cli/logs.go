@@ -276,9 +276,6 @@ func (e *Edge) streamLogs(ctx context.Context, out io.Writer, path string, query
 		}
 		return err
 	}
-	if (query.Has("since") || query.Has("timestamps")) && resp.Header.Get(logquery.HeaderTimesApplied) == "" {
-		return logquery.OutdatedError("the edge")
-	}
 	if _, err := io.Copy(out, resp.Body); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("the log stream was interrupted: %w", err)
 	}

@@ -16,9 +16,11 @@ import (
 func TestOperatorCommandsMatchGoldenFile(t *testing.T) {
 	responses := map[string]string{
 		"DELETE /names/app": `{"Released":true,"Project":"photos"}`,
-		"POST /restart/db":  `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on db-0 at edge-0"]}`,
-		"GET /explain/db":   `{"Replicas":{"Wanted":1,"Ready":1}}`,
+		"POST /restart/db": `{"Restarting":true,"Replicas":{"Wanted":1},"AwaitsOpenCalls":true,` +
+			`"Awaited":["1 open on db-0 at edge-0"]}`,
+		"GET /explain/db": `{"Replicas":{"Wanted":1,"Ready":1}}`,
 		"POST /restart/bad": `{"Restarting":true,"Replicas":{"Draining":1},"Awaited":["1 open on bad-1 at edge-0"],` +
+			`"AwaitsOpenCalls":true,` +
 			`"Restart":{"State":"Running","Wanted":2,"Cause":"Crashed","Detail":"bad-1: exit status 3"}}`,
 		"GET /explain/bad":   `{"Restart":{"State":"Failed","Wanted":2,"OldReady":1,"Detail":"bad-1: exit status 3"}}`,
 		"POST /restart/lost": `{"Replicas":{"Wanted":1},"Restart":{"State":"Running","Wanted":1}}`,

@@ -22,7 +22,7 @@ import (
 )
 
 // overviewPath is the URL path that lists the functions together with the current health issues, which the
-// API calls troubles. The issues are omitted by older edges and for callers that are not operators.
+// API calls troubles. The issues are omitted for callers that are not operators.
 const overviewPath = "/?troubles"
 
 // Values of a function's IssueKind, which is the kind of its worst problem.
@@ -99,7 +99,7 @@ func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
 	for i := range o.Functions {
 		f := &o.Functions[i]
 		// Only operators get NowUnixMs, and only they may ask for an explanation.
-		if o.NowUnixMs == 0 || f.Code() != function.CodeIdle || f.SleepsAtUnixMs > 0 || requests == maxRequests {
+		if o.NowUnixMs == 0 || f.ReasonCode != function.CodeIdle || f.SleepsAtUnixMs > 0 || requests == maxRequests {
 			continue
 		}
 		requests++
@@ -161,7 +161,7 @@ func (o *overview) functionRows() [][]string {
 	}
 	for i := range o.Functions {
 		f := &o.Functions[i]
-		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), f.Code().Describe(f.Reason), "-")
+		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), f.ReasonCode.Describe(f.Reason), "-")
 		if f.BlockedCalls > 0 && f.IssueKind == "" {
 			reason = pluralize(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
 		}
@@ -215,7 +215,7 @@ func (f *listedFunction) needsExplanation() bool {
 	if f.IssueKind != "" && f.IssueKind != deadLettersIssueKind {
 		return true
 	}
-	if f.State == "Starting" && f.Code() == function.CodeIdle { // an ordinary start that no call waits for
+	if f.State == "Starting" && f.ReasonCode == function.CodeIdle { // an ordinary start that no call waits for
 		return false
 	}
 	return f.Reason != "" && slices.Contains([]string{"Starting", "Crashing", "Broken"}, f.State)
@@ -250,7 +250,7 @@ func (o *overview) print(out io.Writer, suggest wire.Suggester) error {
 		case start.Cause != "" && f.IssueKind != crashingIssueKind && f.State != "Crashing":
 			hint = fmt.Sprintf("The last start of %s failed (%s): %s", f.Name, start.Cause, start.Detail)
 		case f.needsExplanation() && !hasRemedy:
-			hint = f.Name + " is not ready: " + f.Code().Describe(f.Reason)
+			hint = f.Name + " is not ready: " + f.ReasonCode.Describe(f.Reason)
 			if f.IssueText != "" && f.IssueKind != deadLettersIssueKind {
 				hint = f.IssueText
 			}

@@ -64,7 +64,7 @@ func TestStartingWakeGroupMember(t *testing.T) {
 	t.Parallel()
 	listing := overview{Functions: make([]listedFunction, 1)}
 	listing.Functions[0].State = "Starting"
-	listing.Functions[0].Reason = function.ReasonIdle
+	listing.Functions[0].ReasonCode = function.CodeIdle
 	if listing.Functions[0].needsExplanation() {
 		t.Error("an ordinary start is listed as a problem")
 	}
@@ -89,7 +89,7 @@ func TestMergedIssueIsNotRepeatedForEachFunction(t *testing.T) {
 		f := &listing.Functions[i]
 		f.Name = name
 		f.State = "Crashing"
-		f.Reason = function.ReasonIdle
+		f.ReasonCode = function.CodeIdle
 		f.IssueKind = crashingIssueKind
 		f.IssueText = name + " is crashing."
 	}

@@ -108,7 +108,7 @@ func (e *Edge) sendPauseRequest(ctx context.Context, method, name, query string)
 	case !isNotFound(err):
 		return err
 	case e.hasFunction(ctx, name):
-		return e.operatorOnlyOrOutdatedError()
+		return e.operatorOnlyError()
 	}
 	return e.UnknownFunctionError(ctx, name)
 }

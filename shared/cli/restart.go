@@ -80,7 +80,7 @@ pods do not start.`,
 func (e *Edge) followRestart(
 	ctx context.Context, c *cobra.Command, name string, state *explanation, drain *drainProgress,
 ) error {
-	expectsResult := state.Restart != nil // an older scaler reports none
+	expectsResult := state.Restart != nil // false if there was nothing to restart
 	start := restartProgress{out: c.ErrOrStderr(), countSince: time.Now()}
 	for state.Restarting || (state.Restart != nil && state.Restart.State == procstatus.RestartRunning) {
 		drain.print(state)
@@ -99,8 +99,6 @@ func (e *Edge) followRestart(
 	case isUnconfirmed && expectsResult:
 		return fmt.Errorf("another scaler has taken over, and not all replicas of %s are ready; run %s",
 			name, e.Suggest.Command("explain", name))
-	case isUnconfirmed:
-		fmt.Fprintln(c.ErrOrStderr(), "warning: not waiting for the new replicas, because the scaler runs an older release")
 	case result == nil:
 	case result.State != procstatus.RestartSucceeded:
 		return restartError(name, result, e.Suggest)

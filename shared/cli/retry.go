@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -23,9 +22,6 @@ func (e *Edge) retryCalls(ctx context.Context, c *cobra.Command, target string, 
 	ctx, cancel := context.WithTimeout(ctx, maxLongPoll)
 	defer cancel()
 	err := e.doJSONNoTimeout(ctx, http.MethodPost, "/async-calls/retry?"+query.Encode(), nil, &received)
-	if refusal, ok := errors.AsType[*responseError](err); ok && refusal.status == http.StatusMethodNotAllowed {
-		return errors.New("the edge runs an older release, which cannot retry waiting calls; upgrade SlimFaas")
-	}
 	switch {
 	case isNotFound(err) && isID && e.DoJSON(ctx, http.MethodGet, "/async-calls?limit=1", nil, nil) == nil:
 		return callNotFoundError(target)

@@ -148,7 +148,7 @@ func (s *sleepState) printScaled(out io.Writer, name string, replicas uint64, du
 
 // describeExternalScaling says that a request changes nothing because another controller decides, or returns "".
 func (s *sleepState) describeExternalScaling(name string) string {
-	if s.code() != function.CodeScaledExternally {
+	if s.ReasonCode != function.CodeScaledExternally {
 		return ""
 	}
 	return fmt.Sprintf("%s stays at %s: %s", name, pluralize(s.Replicas.Requested, "replica"), printable.Escape(s.Reason))

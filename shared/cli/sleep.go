@@ -58,7 +58,7 @@ the command reports that. It also does if the function's idle check (SlimFaas/Id
 // putToSleep requests zero replicas and reports the outcome.
 func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string, force bool) error {
 	request := map[string]any{"Replicas": 0, "ForSeconds": zeroReplicasTTLSeconds}
-	if force { // older edges reject the field
+	if force {
 		request["Force"] = true
 	}
 	var response json.RawMessage
@@ -116,16 +116,16 @@ func (s *sleepState) confirmTimeout() time.Duration {
 // the replicas are idle, during which a new call would keep the function awake.
 func (s *sleepState) isOutcomeFinal() bool {
 	if s.staysAwake() {
-		return s.code() != function.CodeSleepRequested && !s.isCheckingIdle()
+		return s.ReasonCode != function.CodeSleepRequested && !s.isCheckingIdle()
 	}
 	return len(s.WaitingFor) == 0
 }
 
 // awakeReason describes what keeps the function awake.
 func (s *sleepState) awakeReason() string {
-	cause := s.code().Describe(s.Reason)
-	if s.code() == function.CodeSleepRequested {
-		cause = cmp.Or(s.AwakeReason, function.LegacyAwakeReason(s.Reason))
+	cause := s.ReasonCode.Describe(s.Reason)
+	if s.ReasonCode == function.CodeSleepRequested {
+		cause = cmp.Or(s.AwakeReason, s.Reason)
 	}
 	cause = printable.Escape(cause)
 	activity := &s.Inputs

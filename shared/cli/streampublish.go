@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -82,10 +81,6 @@ func (e *Edge) publishMessage(
 	defer resp.Body.Close()
 	if err := checkResponse(resp); err != nil {
 		return published, err
-	}
-	if header.Get(wire.HeaderOrderingKey) != "" && resp.Header.Get(wire.HeaderOrderingKey) == "" {
-		return published, errors.New("the message was published without its ordering key, because the edge runs an " +
-			"older release; upgrade it")
 	}
 	for _, warning := range resp.Header.Values("Warning") {
 		fmt.Fprintln(warnings, "Warning:", printable.Escape(warning))

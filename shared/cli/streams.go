@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -189,7 +188,7 @@ func describeLosses(stream string, s *streams.Subscription) (notes []string) {
 	add(s.ExpiredByAgeCount, "message", function.AnnotationStreamMaxAge)
 	add(s.ExpiredByLengthCount, "message", function.AnnotationStreamMaxLength)
 	add(s.EvictedCount, "dead letter", "QUEUE_STREAM_BYTES, and check the queue's free disk space")
-	// Older releases recorded no cause.
+	// Stored counts may include losses without a recorded cause.
 	add(s.RetentionGapCount-s.ExpiredByAgeCount-s.ExpiredByLengthCount-s.EvictedCount, "message",
 		function.AnnotationStreamMaxAge+", "+function.AnnotationStreamMaxLength+" or QUEUE_STREAM_BYTES")
 	return notes
@@ -228,15 +227,13 @@ before that point, they are dropped, and the command prints how many. Other subs
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var subscription streams.Subscription
 			method := http.MethodPost
-			otherCause := e.operatorOnlyError()
 			if *dryRun {
-				method = http.MethodGet // an older release would ignore a parameter, and replay
-				otherCause = errors.New("the edge runs an older release, which does not support --dry-run; nothing was changed")
+				method = http.MethodGet
 			}
 			err := e.DoJSON(ctx, method, path, nil, &subscription)
 			switch {
 			case isNotFound(err):
-				return cmp.Or(e.checkSubscribed(ctx, args[0], args[1]), otherCause)
+				return cmp.Or(e.checkSubscribed(ctx, args[0], args[1]), e.operatorOnlyError())
 			case err != nil:
 				return err
 			case *asJSON:

@@ -98,7 +98,7 @@ func TestStreamCommands(t *testing.T) {
 		{"streams rm orders", 0, "dropped 2 unprocessed messages for billing"},
 		{"streams rm orders --dry-run", 0, "would be deleted\nwould drop 2 unprocessed messages for billing"},
 		{"streams replay orders billing --from 1s --dry-run", 0, "would drop 2 unprocessed messages for billing"},
-		{"streams replay orders mail --from 1s --dry-run", 1, "older release"},
+		{"streams replay orders mail --from 1s --dry-run", 1, "operators only"},
 		{"streams", 0, "mail lost 30 messages of orders. To keep more, raise SlimFaas/StreamMaxLength.\n"},
 		{"streams rm order", 1, `stream "order" not found`},
 		{"streams rm ..", 2, "invalid stream name"},

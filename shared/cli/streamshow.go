@@ -104,8 +104,6 @@ func (p *messagePrinter) fetchPage(ctx context.Context, tail int) (page streams.
 	err = p.edge.DoJSON(ctx, http.MethodGet, streamPath(p.stream)+"/messages?"+query.Encode(), nil, &page)
 	switch {
 	case err != nil:
-	case len(page.Items) > 0 && page.Items[0].Preview == nil:
-		err = errors.New("the queue runs an older release, which cannot show messages; upgrade it")
 	case page.NextCursor != nil:
 		p.after = *page.NextCursor
 	case len(page.Items) > 0:

@@ -45,7 +45,7 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 		var connections atomic.Int32
 		address := StartServer(t, func(w http.ResponseWriter, _ *http.Request) {
 			if connections.Add(1) > 1 {
-				fmt.Fprintf(w, snapshot, "")
+				fmt.Fprintf(w, snapshot, `,"Troubles":[]`)
 				return
 			}
 			fmt.Fprintf(w, snapshot, `,"Troubles":[{"Text":"a crashes."}]`)
@@ -56,9 +56,9 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 		frames := make(chan topFrame)
 		go commandSet{connect: ConnectTo(address)}.streamFrames(t.Context(), frames)
 		// Each entry is a frame's number of functions followed by the start of its first line. The frames show
-		// the snapshot, the two changes, the lost connection, and a snapshot that has no health issues field.
+		// the snapshot, the two changes, the lost connection, and a snapshot that has no health issues.
 		for _, want := range []string{
-			"2 a crashes.", "3 a crashes.", "2 No problems detected.", "2 Disconnected", "2 This edge runs an older",
+			"2 a crashes.", "3 a crashes.", "2 No problems detected.", "2 Disconnected", "2 No problems detected.",
 		} {
 			frame := <-frames
 			if got := fmt.Sprint(len(frame.Functions), " ", frame.summaryLines()[0].text); !strings.HasPrefix(got, want) {

@@ -67,8 +67,6 @@ func (frame topFrame) summaryLines() []styledLine {
 			{"Disconnected from the edge.", red}, {text: "The table is out of date. Reconnecting…"},
 			{frame.connErr.Error(), faint},
 		}
-	case frame.Issues == nil:
-		return []styledLine{{"This edge runs an older version that does not report problems.", bold}, totals}
 	case len(frame.Issues) == 0 && len(frame.Functions) == 0:
 		return []styledLine{{"No functions found.", green}}
 	case len(frame.Issues) == 0 && len(warnings) == 0:

@@ -47,7 +47,7 @@ components have been stopped at the same time, as by an uninstall.`,
 			err := e.DoJSON(ctx, method, "/keep-awake", body, nil)
 			switch {
 			case isNotFound(err):
-				return e.operatorOnlyOrOutdatedError()
+				return e.operatorOnlyError()
 			case err != nil:
 				return err
 			case *undo:
@@ -64,12 +64,6 @@ components have been stopped at the same time, as by an uninstall.`,
 		})
 	}
 	return c
-}
-
-// operatorOnlyOrOutdatedError returns the error for a 404 from an operator-only route that earlier releases
-// do not have. Either cause is possible, so the message names both.
-func (e *Edge) operatorOnlyOrOutdatedError() error {
-	return fmt.Errorf("%w. If you are an operator, the edge runs an older version: upgrade it", e.operatorOnlyError())
 }
 
 // WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the

@@ -9,8 +9,8 @@ import (
 var suggestedCommandPattern = regexp.MustCompile("(`|run: )slimfaas ([a-z][a-z-]*)")
 
 // addSelection adds the flags that select this installation, such as -n, to the commands in text that lack them. It is
-// the fallback for texts that programParameter does not reach: the remedies of an older edge, and what a scaler or
-// queue node words before anyone asks, such as the decision in an explanation.
+// the fallback for texts that programParameter does not reach: what a scaler or queue node words before anyone asks,
+// such as the decision in an explanation.
 func (e *Edge) addSelection(text string) string {
 	if !e.hasSelection() {
 		return text
