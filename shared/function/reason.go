@@ -60,13 +60,11 @@ func (c ReasonCode) Describe(reason string) string {
 		return idleText
 	case CodeAsleep:
 		return asleepText
-	case "":
-		return describeLegacyReason(reason)
 	}
 	return reason
 }
 
-// The scaler's own texts for these two codes are fixed by older programs.
+// Describe shows these in place of ReasonIdle and ReasonAsleep.
 const (
 	idleText   = "active within its idle timeout"
 	asleepText = "no recent calls"

@@ -53,11 +53,11 @@ type Explanation struct {
 	Epoch           uint64   `json:"Epoch"`
 	Leader          string   `json:"Leader"`
 
-	// ReasonCode is the code of Reason. Older scalers omit it, so read it with Code.
+	// ReasonCode is the code of Reason.
 	ReasonCode function.ReasonCode `json:"ReasonCode,omitempty"`
 	// AwakeReason says what keeps the function awake although an operator has asked for zero replicas.
 	AwakeReason string `json:"AwakeReason,omitempty"`
-	// AwaitsOpenCalls is the code of WaitingFor. Older scalers omit it, so read it with IsWaitingForCalls.
+	// AwaitsOpenCalls is true if open calls or connections delay a drain. It is the code of WaitingFor.
 	AwaitsOpenCalls bool `json:"AwaitsOpenCalls,omitempty"`
 	// LastFailedStart is set until a start succeeds or the function changes.
 	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`

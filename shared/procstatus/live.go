@@ -11,7 +11,7 @@ type FunctionRow struct {
 	State State  `json:"State"`
 	// Reason explains to a user why the function is in this state.
 	Reason string `json:"Why"`
-	// ReasonCode is the code of Reason. It may be empty if the scaler runs an older release.
+	// ReasonCode is the code of Reason.
 	ReasonCode function.ReasonCode `json:"-"`
 	// LastFailedStart is set until a start succeeds or the function changes.
 	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`

@@ -25,7 +25,7 @@ type ListedFunction struct {
 	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
 	Paused bool   `json:"Paused,omitempty"` // false if hidden from the caller
 
-	// ReasonCode is the code of Reason. Older edges omit it, so read it with Code.
+	// ReasonCode is the code of Reason.
 	ReasonCode function.ReasonCode `json:"ReasonCode,omitempty"`
 	// LastFailedStart is only for operators and internal callers.
 	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`

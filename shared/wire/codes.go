@@ -2,15 +2,18 @@ package wire
 
 import "github.com/slimfaas/slimfaas/shared/function"
 
-// Condition returns why the replica is not ready, whichever release has reported it.
+// Condition returns why the replica is not ready.
 func (r *Replica) Condition() function.Condition {
-	c := function.Condition{Cause: function.Cause(r.GetCause()), CrashCount: int(r.GetCrashCount()), Detail: r.GetDetail()}
-	return c.OrLegacy(r.GetInstance())
+	return function.Condition{
+		Cause:      function.Cause(r.GetCause()),
+		CrashCount: int(r.GetCrashCount()),
+		Detail:     r.GetDetail(),
+	}
 }
 
-// Condition returns why the replica is not ready, whichever release has reported it.
+// Condition returns why the replica is not ready.
 func (r *LocalReplica) Condition() function.Condition {
-	return function.Condition{Cause: r.Cause, CrashCount: r.CrashCount, Detail: r.Detail, Failure: r.Failure}.OrLegacy("")
+	return function.Condition{Cause: r.Cause, CrashCount: r.CrashCount, Detail: r.Detail, Failure: r.Failure}
 }
 
 // SetCondition sets Detail together with its code. A condition without a text clears both.
@@ -24,13 +27,8 @@ func (r *LocalReplica) SetCondition(c function.Condition) {
 	r.Failure = c.Failure
 }
 
-// Code returns the code of the record's reason, whichever release has written it.
-func (r *FunctionRecord) Code() function.ReasonCode {
-	if r.GetIdle() {
-		return function.CodeIdle
-	}
-	return function.ReasonCode(r.GetReasonCode()).OrLegacy(r.GetReason())
-}
+// Code returns the code of the record's reason.
+func (r *FunctionRecord) Code() function.ReasonCode { return function.ReasonCode(r.GetReasonCode()) }
 
 // View returns the failed start as the HTTP API shows it. The result is zero if s is nil.
 func (s *FailedStart) View() function.FailedStart {

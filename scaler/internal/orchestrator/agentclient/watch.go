@@ -307,7 +307,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		NotReadyReason: src.Detail,
 		Cause:          condition.Cause,
 		CrashCount:     condition.CrashCount,
-		Failure:        condition.FailureOrLegacy(),
+		Failure:        condition.Failure,
 		ReadinessProbe: src.Health,
 		WasReady:       src.WasReady,
 		Unschedulable:  src.Unplaced,

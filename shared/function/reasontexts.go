@@ -1,0 +1,11 @@
+package function
+
+// These texts appear in API responses. Programs decide by the codes beside them.
+const (
+	// ReasonIdle is the reason for an awake function that is only waiting for its idle timeout.
+	ReasonIdle = "it was active within its idle time"
+	// ReasonAsleep is the reason for a function that is asleep because nothing needs it.
+	ReasonAsleep = "it sleeps: nobody calls it"
+	// ReasonPrivatePath says why a subscriber did not get an event.
+	ReasonPrivatePath = "skipped: the publisher is external, and SlimFaas/PathsStartWithVisibility makes the path private"
+)
