@@ -80,7 +80,7 @@ func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTim
 // to a gRPC call that a replica has accepted.
 func (s Specification) HasExplicitSyncTimeout() bool {
 	seconds := s.Configuration.DefaultSync.HttpTimeout
-	// A scaler of an earlier release does not set SyncTimeoutIsGiven.
+	// A stored specification may lack SyncTimeoutIsGiven.
 	return s.SyncTimeoutIsGiven || (seconds > 0 && seconds != defaultHTTPTimeout)
 }
 

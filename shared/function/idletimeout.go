@@ -12,7 +12,7 @@ func (a annotationSet) idleTimeoutKey() string {
 }
 
 // readIdleTimeout returns the idle timeout in seconds. An invalid value under the short name does not stop the
-// function, which runs with that annotation under earlier releases.
+// function, because deployed functions may have one.
 func (a annotationSet) readIdleTimeout(defaultSeconds int) int {
 	valid := atLeast(0, "seconds")
 	seconds := a.whole(AnnotationTimeoutSecondBeforeSetReplicasMin, defaultSeconds, valid)

@@ -59,8 +59,8 @@ func (a annotationSet) dropRefusedPorts(spec *Specification) {
 	spec.Listen = kept
 }
 
-// ForEdges returns the specification as it is published. An edge of an older release does not know TCPOnly and
-// would serve such a function's port to everybody over HTTP, so the function is published as private.
+// ForEdges returns the specification as it is published. A function with only TCP ports is published as private,
+// so that a reader that does not check TCPOnly fails closed.
 func (s *Specification) ForEdges() Specification {
 	published := *s
 	if s.TCPOnly {

@@ -40,7 +40,7 @@ type Specification struct {
 	// StreamsWithoutPrefix (extension) names those of SubscribeStreams that are public only by DefaultVisibility.
 	StreamsWithoutPrefix []string `json:"StreamsWithoutPrefix,omitempty"`
 	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
-	// annotation is invalid or misspelled, or an older scaler wrote the specification. Only the scaler needs it.
+	// annotation is invalid or misspelled, or a worker's record lists no streams. Only the scaler needs it.
 	StreamsUnknown bool `json:"-"`
 	// JoinsStreamsOnly (extension) is true for an external worker with subscriptions. It may join public streams,
 	// but neither creates a stream nor changes its retention.
@@ -67,7 +67,7 @@ type Specification struct {
 	// path.
 	Hosts []string `json:"Hosts,omitempty"`
 	// HostPaths (extension) are the entries of SlimFaas/Host that have a path. They are kept apart from Hosts,
-	// because an older edge would route the whole host to the function.
+	// whose entries route the whole host to the function.
 	HostPaths []HostPath `json:"HostPaths,omitempty"`
 	// AddedHost (extension) is the one of Hosts that `slimfaas up` has added, if any.
 	AddedHost string `json:"AddedHost,omitempty"`

@@ -73,7 +73,7 @@ func (s *Specification) VisibilityOnJoining(wanted StreamSubscription, isStreamP
 // readStreams reads the stream annotations into spec, whose DefaultVisibility and TCPOnly must be set.
 //
 // An invalid value causes a warning and sets StreamsUnknown, which leaves the subscriptions as they are. It does not
-// stop the function, because earlier releases ignored these annotations and ran the function with any value.
+// stop the function, because deployed functions may have such a value.
 func (a annotationSet) readStreams(spec *Specification) {
 	var found diagnostics
 	annotationSet{a.values, &found}.readStreamValues(spec)

@@ -172,8 +172,7 @@ func (a annotationSet) lostRestrictions() (keys []string) {
 	return keys
 }
 
-// failClosedOnMistypedKeys restricts a function whose access annotations are mistyped. It uses only fields that edges
-// of earlier releases enforce too.
+// failClosedOnMistypedKeys restricts a function whose access annotations are mistyped.
 func (a annotationSet) failClosedOnMistypedKeys(spec *Specification) {
 	for _, key := range a.lostRestrictions() {
 		if key == AnnotationDefaultTrust {

@@ -1,8 +1,8 @@
 // Package logquery defines the options for reading a log, which travel from the command line through an edge,
 // a queue node and the leading scaler to the orchestrator.
 //
-// Older releases silently ignore Since and Timestamps. Each hop therefore confirms that it has applied them,
-// and its caller fails with an UnsupportedError if the confirmation is missing.
+// Each hop confirms that it has applied Since and Timestamps, because a caller of the previous release fails without
+// that confirmation.
 package logquery
 
 import (

@@ -36,7 +36,7 @@ type History struct {
 	WakeP95Ms []float64 `json:"WakeP95Ms,omitempty"`
 	Total     Totals    `json:"Total"`
 	// Backlog is the highest number of async calls and stream messages that waited for an attempt. Each queue
-	// node keeps it in memory, so it is unknown before BacklogSince. An older queue sends neither.
+	// node keeps it in memory, so it is unknown before BacklogSince.
 	Backlog      []uint64 `json:"Backlog,omitempty"`
 	BacklogSince int64    `json:"BacklogSince,omitempty"`
 }

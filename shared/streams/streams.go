@@ -114,7 +114,7 @@ type Subscription struct {
 	// LastStatus is the HTTP status of the function's latest response, or nil.
 	LastStatus *uint32 `json:"LastStatus"`
 	// These extensions are the parts of RetentionGapCount that SlimFaas/StreamMaxAge, SlimFaas/StreamMaxLength and a
-	// lack of space have caused. The last counts dead letters. Older releases recorded no cause.
+	// lack of space have caused. The last counts dead letters. Stored counts may include losses without a cause.
 	ExpiredByAgeCount    uint64 `json:"ExpiredByAgeCount"`
 	ExpiredByLengthCount uint64 `json:"ExpiredByLengthCount"`
 	EvictedCount         uint64 `json:"EvictedCount"`
@@ -126,5 +126,5 @@ type Subscription struct {
 }
 
 // NeverExpiredMs is the ExpiredAgoMs of a wire.StreamProblem whose function has lost nothing, but whose backlog has
-// reached Limit, so that publishers get 429. An older edge ignores an expiry that long ago.
+// reached Limit, so that publishers get 429.
 const NeverExpiredMs = 1 << 42

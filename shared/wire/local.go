@@ -141,8 +141,8 @@ type LocalReplica struct {
 	PID      int    `json:"pid,omitempty"`
 	Host     string `json:"host,omitempty"`
 	Port     int    `json:"port"` // 0 until it is known
-	// SharedHost replaces Host if the address does not identify the replica as a caller. Older scalers ignore it,
-	// whereas they would treat every caller from Host as internal.
+	// SharedHost replaces Host if the address does not identify the replica as a caller. Every caller from
+	// Host would count as internal.
 	SharedHost string `json:"sharedHost,omitempty"`
 	// PortReason explains to users why calls go to Port. It is empty if Port is the one assigned to the
 	// process.
@@ -151,7 +151,7 @@ type LocalReplica struct {
 	// State is one of the states above, and Detail explains it to users.
 	State  string `json:"state"`
 	Detail string `json:"detail,omitempty"`
-	// Cause and CrashCount are the code of Detail; see function.Condition. Older agents omit them.
+	// Cause and CrashCount are the code of Detail; see function.Condition.
 	Cause      function.Cause `json:"cause,omitempty"`
 	CrashCount int            `json:"crashCount,omitempty"`
 	// Failure is Detail without the announcement of a restart; see function.Condition.
@@ -209,7 +209,7 @@ type LocalScale struct {
 	Epoch      uint64   `json:"epoch"`
 	IfRevision uint64   `json:"ifRevision"`
 	// End makes removed replicas terminate, even those whose container would normally only be paused
-	// (frozen). It is sent as ?end=true, because older agents reject unknown JSON fields.
+	// (frozen). It is sent as ?end=true, which is where agents read it.
 	End bool `json:"-"`
 }
 

@@ -45,9 +45,9 @@ type LocalJoined struct {
 	// Renamed explains, for each requested name that was not granted, why not and how to free that name. The key of a
 	// job is job/NAME, and that of a process is process/NAME.
 	Renamed map[string]string `json:"renamed,omitempty"`
-	// Version is the supervisor's version. Supervisors of earlier releases do not send it.
+	// Version is the supervisor's version.
 	Version string `json:"version,omitempty"`
-	// Dashboard is the dashboard's URL. Supervisors of earlier releases do not send it.
+	// Dashboard is the dashboard's URL.
 	Dashboard string `json:"dashboard,omitempty"`
 	// PortURLs has the URLs of the functions' own ports, by assigned name. It is sent with LocalJoinEventReady.
 	PortURLs map[string][]string `json:"portUrls,omitempty"`

@@ -26,7 +26,7 @@ type LocalVanished struct {
 	Name  string `json:"name"`
 	Alias string `json:"alias,omitempty"`
 	Note  string `json:"note"` // tells users how to bring it back
-	// Remedy is the end of Note, such as "run `docker compose up -d app`". Older agents omit it.
+	// Remedy is the end of Note, such as "run `docker compose up -d app`".
 	Remedy string `json:"remedy,omitempty"`
 }
 

@@ -3,7 +3,7 @@ package wire
 import "time"
 
 // LocalPathUsage is the route on which an agent (the process that runs the replicas on one machine) reports
-// their resource usage: GET → LocalUsage. Agents of earlier releases respond with 404.
+// their resource usage: GET → LocalUsage.
 const LocalPathUsage = "/v1/usage"
 
 // LocalUsage is one measurement of the memory and CPU usage of functions and of SlimFaas itself.
@@ -22,8 +22,7 @@ type LocalResources struct {
 }
 
 // LocalPathCPUTime is the route on which an agent reports the CPU time of one ready replica:
-// GET ?function=NAME&instance=ID → LocalCPUTime. An agent that cannot measure it responds with 501, and one of an
-// earlier release with 404.
+// GET ?function=NAME&instance=ID → LocalCPUTime. An agent that cannot measure it responds with 501.
 const LocalPathCPUTime = "/v1/cpu-time"
 
 // LocalCPUTime is the CPU time that a replica had used at one moment.

@@ -12,7 +12,7 @@ const (
 	WorkersUnknownRecord = "job//workers-unknown"
 	// WorkerSupportSuffix marks an edge that can call workers. The edge appends it to its incarnation, the
 	// unique ID of its process. The queue stores the incarnations of all edges, so whichever node leads it
-	// can tell whether an older edge without worker support is still running.
+	// can tell that every edge supports workers. A leader of the previous release refuses workers otherwise.
 	WorkerSupportSuffix = "-w"
 	// MaxWorkerChanges is how many connected workers an edge may report to the queue in one request, and how
 	// many disconnected ones.
