@@ -161,7 +161,7 @@ func (q *query) evaluate(
 ) (float64, error) {
 	defer stores.lock()()
 	instantQuery, err := engine.NewInstantQuery(ctx, stores,
-		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)
+		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval, nil), q.text, now)
 	if err != nil {
 		return 0, err
 	}
