@@ -96,7 +96,7 @@ type DataRequest struct {
 	// is 204 or the rejection.
 	Trial           bool   `protobuf:"varint,14,opt,name=trial,proto3" json:"trial,omitempty"`
 	WaitMs          uint64 `protobuf:"varint,15,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	ContentEncoding []byte `protobuf:"bytes,16,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"` // for a file; older edges omit it, and older leaders ignore it
+	ContentEncoding []byte `protobuf:"bytes,16,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"` // for a file
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }

@@ -1024,7 +1024,7 @@ type JobConfigure struct {
 	// Id, job, schedule and last_unix_ms; a known schedule keeps what it has fired; all are kept while unavailable is
 	// set.
 	Schedules []*JobSchedule `protobuf:"bytes,4,rep,name=schedules,proto3" json:"schedules,omitempty"`
-	// namespaces_apart makes a JobNeighbor internal only for jobs in its own namespaces. Older scalers omit it.
+	// namespaces_apart makes a JobNeighbor internal only for jobs in its own namespaces.
 	NamespacesApart bool `protobuf:"varint,5,opt,name=namespaces_apart,json=namespacesApart,proto3" json:"namespaces_apart,omitempty"`
 	// Sent on Kubernetes. It is meant only for the queue's leader, but an older leader copies it into the log.
 	Namespaces *JobNamespaces `protobuf:"bytes,6,opt,name=namespaces,proto3" json:"namespaces,omitempty"`
@@ -1851,7 +1851,7 @@ type ListJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CallerKind    CallerKind             `protobuf:"varint,1,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"` // as in JobCancel
 	Neighbor      *JobNeighbor           `protobuf:"bytes,2,opt,name=neighbor,proto3" json:"neighbor,omitempty"`                                                    // as in JobSubmit
-	Lookup        *JobLookup             `protobuf:"bytes,3,opt,name=lookup,proto3" json:"lookup,omitempty"`                                                        // asks for a match instead of the list; older queues ignore it
+	Lookup        *JobLookup             `protobuf:"bytes,3,opt,name=lookup,proto3" json:"lookup,omitempty"`                                                        // asks for a match instead of the list
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

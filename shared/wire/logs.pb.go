@@ -120,7 +120,7 @@ func (x *ReadLogRequest) GetTimestamps() bool {
 type ReadLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Text  []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // raw output; a chunk may end within a line or a UTF-8 sequence
-	// times_applied confirms since_unix_ns and timestamps, which scalers of older releases ignore.
+	// times_applied confirms since_unix_ns and timestamps. Without it, the edges of 1c472de12 refuse those options.
 	TimesApplied bool `protobuf:"varint,2,opt,name=times_applied,json=timesApplied,proto3" json:"times_applied,omitempty"`
 	// run_starts is set in the first message, if the orchestrator keeps successive runs of a process in one log.
 	RunStarts     *RunStarts `protobuf:"bytes,3,opt,name=run_starts,json=runStarts,proto3" json:"run_starts,omitempty"`

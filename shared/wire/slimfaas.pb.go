@@ -221,8 +221,7 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 type CallerKind int32
 
 const (
-	// Sent by older edges. It counts as internal, so that a rolling upgrade rejects no calls. The limits per function and
-	// for the whole queue still apply.
+	// It counts as internal. The limits per function and for the whole queue still apply.
 	CallerKind_CALLER_KIND_UNSPECIFIED CallerKind = 0
 	CallerKind_CALLER_KIND_INTERNAL    CallerKind = 1 // a function, or a network that counts as internal
 	CallerKind_CALLER_KIND_KEY         CallerKind = 2 // a caller with an API key
@@ -554,7 +553,7 @@ func (NestedCalls) EnumDescriptor() ([]byte, []int) {
 type KeepAwake int32
 
 const (
-	KeepAwake_KEEP_AWAKE_UNSPECIFIED KeepAwake = 0 // not in effect, or the scaler is of an older release
+	KeepAwake_KEEP_AWAKE_UNSPECIFIED KeepAwake = 0 // not in effect
 	KeepAwake_KEEP_AWAKE_KEPT        KeepAwake = 1
 	KeepAwake_KEEP_AWAKE_SKIPPED     KeepAwake = 2 // paused, or not scaled by SlimFaas; the record's reason says which
 )
@@ -666,7 +665,7 @@ const (
 	Closure_CLOSURE_UPGRADED    Closure = 1 // upgraded connections, such as WebSockets
 	Closure_CLOSURE_ALL         Closure = 2 // all standing connections: upgraded ones, event streams and those to TCP ports
 	Closure_CLOSURE_SILENT      Closure = 3 // WebSockets and event streams, once they have been silent while this closure was in effect
-	Closure_CLOSURE_RELAYS      Closure = 4 // like CLOSURE_SILENT, but WebSockets and event streams at once; an older edge closes none
+	Closure_CLOSURE_RELAYS      Closure = 4 // like CLOSURE_SILENT, but WebSockets and event streams at once
 )
 
 // Enum value maps for Closure.
@@ -1347,7 +1346,7 @@ type OpResult struct {
 	Data *DataResponse `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
 	// reason gives the cause of CODE_FULL.
 	Reason        Reason     `protobuf:"varint,15,opt,name=reason,proto3,enum=slimfaas.v1.Reason" json:"reason,omitempty"`
-	Limit         QueueLimit `protobuf:"varint,16,opt,name=limit,proto3,enum=slimfaas.v1.QueueLimit" json:"limit,omitempty"` // with CODE_FULL, the limit that the operation has reached; an older node omits it
+	Limit         QueueLimit `protobuf:"varint,16,opt,name=limit,proto3,enum=slimfaas.v1.QueueLimit" json:"limit,omitempty"` // with CODE_FULL, the limit that the operation has reached
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1466,7 +1465,7 @@ type Accept struct {
 	// run_session is the session of the submitting edge, if that edge offers to deliver the call itself from memory. If
 	// the call need not wait, the leader then grants the first attempt in the same log entry. 0 means no offer.
 	RunSession uint64 `protobuf:"varint,13,opt,name=run_session,json=runSession,proto3" json:"run_session,omitempty"`
-	// caller_kind selects the quota that the call counts towards. Older edges omit it.
+	// caller_kind selects the quota that the call counts towards.
 	CallerKind CallerKind `protobuf:"varint,14,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"`
 	// caller scopes the idempotency key to one caller. It has 8 bytes, which are the same for all of that caller's
 	// requests, or is empty if the caller is unknown.
@@ -2379,7 +2378,7 @@ func (x *HeartbeatRequest) GetIncarnation() string {
 type HeartbeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Code  Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"` // CODE_OK or CODE_STALE
-	// These fields save an idle scaler one request per second. Older queue nodes set neither.
+	// These fields save an idle scaler one request per second.
 	LockTaken     bool `protobuf:"varint,2,opt,name=lock_taken,json=lockTaken,proto3" json:"lock_taken,omitempty"` // another session holds the scalers' lock
 	NoDemand      bool `protobuf:"varint,3,opt,name=no_demand,json=noDemand,proto3" json:"no_demand,omitempty"`    // no function has unfinished calls
 	unknownFields protoimpl.UnknownFields
@@ -3454,10 +3453,10 @@ type TryResult struct {
 	RetryAfterMs uint64                 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"` // the function's Retry-After; 0 if it sent none
 	Answer       []byte                 `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`                                    // a StoredAnswer: whole if the grant asked for it, otherwise the start of a failure
 	// refused means that an access rule forbids the delivery, so the call becomes a dead letter whatever the function's
-	// retry settings are. For older leaders, the result also has the status 403.
+	// retry settings are. The result also has the status 403.
 	Refused bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
 	// unsent, with NO_ANSWER, means that the edge could not connect to the replica. The leader decides whether the
-	// attempt counts; an older one always counts it.
+	// attempt counts.
 	Unsent        bool `protobuf:"varint,40,opt,name=unsent,proto3" json:"unsent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4160,552 +4159,6 @@ func (x *GetResultResponse) GetAnswer() []byte {
 	return nil
 }
 
-type ListCallsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`                       // empty: every function
-	State         CallState              `protobuf:"varint,2,opt,name=state,proto3,enum=slimfaas.v1.CallState" json:"state,omitempty"` // an unfinished state; 0 means all of them
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                            // at most 1000; 0: 100
-	After         []byte                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`                             // ID of a call in any state, after which the page starts; empty starts at the oldest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListCallsRequest) Reset() {
-	*x = ListCallsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[45]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListCallsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListCallsRequest) ProtoMessage() {}
-
-func (x *ListCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[45]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListCallsRequest.ProtoReflect.Descriptor instead.
-func (*ListCallsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{45}
-}
-
-func (x *ListCallsRequest) GetFunction() string {
-	if x != nil {
-		return x.Function
-	}
-	return ""
-}
-
-func (x *ListCallsRequest) GetState() CallState {
-	if x != nil {
-		return x.State
-	}
-	return CallState_CALL_STATE_UNSPECIFIED
-}
-
-func (x *ListCallsRequest) GetLimit() uint32 {
-	if x != nil {
-		return x.Limit
-	}
-	return 0
-}
-
-func (x *ListCallsRequest) GetAfter() []byte {
-	if x != nil {
-		return x.After
-	}
-	return nil
-}
-
-type ListCallsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Calls         []*Call                `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
-	Code          Code                   `protobuf:"varint,2,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"` // CODE_OK, or CODE_NOT_FOUND if after is an unknown call
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListCallsResponse) Reset() {
-	*x = ListCallsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[46]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListCallsResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListCallsResponse) ProtoMessage() {}
-
-func (x *ListCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[46]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListCallsResponse.ProtoReflect.Descriptor instead.
-func (*ListCallsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{46}
-}
-
-func (x *ListCallsResponse) GetCalls() []*Call {
-	if x != nil {
-		return x.Calls
-	}
-	return nil
-}
-
-func (x *ListCallsResponse) GetCode() Code {
-	if x != nil {
-		return x.Code
-	}
-	return Code_CODE_UNSPECIFIED
-}
-
-type CancelCallsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	State         CallState              `protobuf:"varint,2,opt,name=state,proto3,enum=slimfaas.v1.CallState" json:"state,omitempty"` // CALL_STATE_QUEUED or CALL_STATE_WAITING; 0: both
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                            // the maximum number to cancel, oldest first; 0 means all
-	After         []byte                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`                             // as in ListCallsRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CancelCallsRequest) Reset() {
-	*x = CancelCallsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[47]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CancelCallsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CancelCallsRequest) ProtoMessage() {}
-
-func (x *CancelCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[47]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CancelCallsRequest.ProtoReflect.Descriptor instead.
-func (*CancelCallsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{47}
-}
-
-func (x *CancelCallsRequest) GetFunction() string {
-	if x != nil {
-		return x.Function
-	}
-	return ""
-}
-
-func (x *CancelCallsRequest) GetState() CallState {
-	if x != nil {
-		return x.State
-	}
-	return CallState_CALL_STATE_UNSPECIFIED
-}
-
-func (x *CancelCallsRequest) GetLimit() uint32 {
-	if x != nil {
-		return x.Limit
-	}
-	return 0
-}
-
-func (x *CancelCallsRequest) GetAfter() []byte {
-	if x != nil {
-		return x.After
-	}
-	return nil
-}
-
-type CancelCallsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`                     // of calls that were cancelled
-	Code          Code                   `protobuf:"varint,2,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"` // CODE_OK, or CODE_NOT_FOUND if after is an unknown call and nothing was done
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CancelCallsResponse) Reset() {
-	*x = CancelCallsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[48]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CancelCallsResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CancelCallsResponse) ProtoMessage() {}
-
-func (x *CancelCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[48]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CancelCallsResponse.ProtoReflect.Descriptor instead.
-func (*CancelCallsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{48}
-}
-
-func (x *CancelCallsResponse) GetCount() uint64 {
-	if x != nil {
-		return x.Count
-	}
-	return 0
-}
-
-func (x *CancelCallsResponse) GetCode() Code {
-	if x != nil {
-		return x.Code
-	}
-	return Code_CODE_UNSPECIFIED
-}
-
-type ListDeadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 100; at most 1000
-	After         []byte                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`  // ID of the previous page's last call; empty starts at the newest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListDeadRequest) Reset() {
-	*x = ListDeadRequest{}
-	mi := &file_slimfaas_proto_msgTypes[49]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListDeadRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListDeadRequest) ProtoMessage() {}
-
-func (x *ListDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[49]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListDeadRequest.ProtoReflect.Descriptor instead.
-func (*ListDeadRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{49}
-}
-
-func (x *ListDeadRequest) GetFunction() string {
-	if x != nil {
-		return x.Function
-	}
-	return ""
-}
-
-func (x *ListDeadRequest) GetLimit() uint32 {
-	if x != nil {
-		return x.Limit
-	}
-	return 0
-}
-
-func (x *ListDeadRequest) GetAfter() []byte {
-	if x != nil {
-		return x.After
-	}
-	return nil
-}
-
-// ListDeadResponse has CODE_NOT_FOUND if `after` is no longer a dead letter of the function.
-type ListDeadResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"`
-	Calls         []*Call                `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ListDeadResponse) Reset() {
-	*x = ListDeadResponse{}
-	mi := &file_slimfaas_proto_msgTypes[50]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ListDeadResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ListDeadResponse) ProtoMessage() {}
-
-func (x *ListDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[50]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ListDeadResponse.ProtoReflect.Descriptor instead.
-func (*ListDeadResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{50}
-}
-
-func (x *ListDeadResponse) GetCode() Code {
-	if x != nil {
-		return x.Code
-	}
-	return Code_CODE_UNSPECIFIED
-}
-
-func (x *ListDeadResponse) GetCalls() []*Call {
-	if x != nil {
-		return x.Calls
-	}
-	return nil
-}
-
-// RedriveRequest selects one dead letter, or all of the function's if id is empty.
-type RedriveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Id            []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RedriveRequest) Reset() {
-	*x = RedriveRequest{}
-	mi := &file_slimfaas_proto_msgTypes[51]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RedriveRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RedriveRequest) ProtoMessage() {}
-
-func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[51]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
-func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{51}
-}
-
-func (x *RedriveRequest) GetFunction() string {
-	if x != nil {
-		return x.Function
-	}
-	return ""
-}
-
-func (x *RedriveRequest) GetId() []byte {
-	if x != nil {
-		return x.Id
-	}
-	return nil
-}
-
-type RedriveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RedriveResponse) Reset() {
-	*x = RedriveResponse{}
-	mi := &file_slimfaas_proto_msgTypes[52]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RedriveResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RedriveResponse) ProtoMessage() {}
-
-func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[52]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
-func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{52}
-}
-
-func (x *RedriveResponse) GetCount() uint64 {
-	if x != nil {
-		return x.Count
-	}
-	return 0
-}
-
-type PurgeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Id            []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PurgeRequest) Reset() {
-	*x = PurgeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[53]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PurgeRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PurgeRequest) ProtoMessage() {}
-
-func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[53]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
-func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{53}
-}
-
-func (x *PurgeRequest) GetFunction() string {
-	if x != nil {
-		return x.Function
-	}
-	return ""
-}
-
-func (x *PurgeRequest) GetId() []byte {
-	if x != nil {
-		return x.Id
-	}
-	return nil
-}
-
-type PurgeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PurgeResponse) Reset() {
-	*x = PurgeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[54]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PurgeResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PurgeResponse) ProtoMessage() {}
-
-func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[54]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
-func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{54}
-}
-
-func (x *PurgeResponse) GetCount() uint64 {
-	if x != nil {
-		return x.Count
-	}
-	return 0
-}
-
 type Call struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4742,7 +4195,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_slimfaas_proto_msgTypes[55]
+	mi := &file_slimfaas_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4754,7 +4207,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[55]
+	mi := &file_slimfaas_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4767,7 +4220,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{55}
+	return file_slimfaas_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Call) GetId() []byte {
@@ -4912,9 +4365,9 @@ func (x *Call) GetOrderingKey() string {
 
 type FactsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// overrides_only leaves out sessions, locks and history. An older node sends everything.
+	// overrides_only leaves out sessions, locks and history.
 	OverridesOnly bool `protobuf:"varint,1,opt,name=overrides_only,json=overridesOnly,proto3" json:"overrides_only,omitempty"`
-	// allow_stale lets any node respond from its own state, without a quorum. An older node ignores it.
+	// allow_stale lets any node respond from its own state, without a quorum.
 	AllowStale bool `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	// usage_of asks what is stored under these function names.
 	UsageOf       []string `protobuf:"bytes,3,rep,name=usage_of,json=usageOf,proto3" json:"usage_of,omitempty"`
@@ -4924,7 +4377,7 @@ type FactsRequest struct {
 
 func (x *FactsRequest) Reset() {
 	*x = FactsRequest{}
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4936,7 +4389,7 @@ func (x *FactsRequest) String() string {
 func (*FactsRequest) ProtoMessage() {}
 
 func (x *FactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[56]
+	mi := &file_slimfaas_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4949,7 +4402,7 @@ func (x *FactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsRequest.ProtoReflect.Descriptor instead.
 func (*FactsRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{56}
+	return file_slimfaas_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FactsRequest) GetOverridesOnly() bool {
@@ -4984,7 +4437,7 @@ type NameUsage struct {
 
 func (x *NameUsage) Reset() {
 	*x = NameUsage{}
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +4449,7 @@ func (x *NameUsage) String() string {
 func (*NameUsage) ProtoMessage() {}
 
 func (x *NameUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +4462,7 @@ func (x *NameUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUsage.ProtoReflect.Descriptor instead.
 func (*NameUsage) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{57}
+	return file_slimfaas_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NameUsage) GetHasCalls() bool {
@@ -5034,14 +4487,14 @@ type FactsResponse struct {
 	Locks         []*Lock                `protobuf:"bytes,4,rep,name=locks,proto3" json:"locks,omitempty"`
 	History       []*LastActivity        `protobuf:"bytes,5,rep,name=history,proto3" json:"history,omitempty"`
 	Overrides     []*Override            `protobuf:"bytes,6,rep,name=overrides,proto3" json:"overrides,omitempty"`
-	Usage         map[string]*NameUsage  `protobuf:"bytes,7,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for each name in usage_of; an older node omits it
+	Usage         map[string]*NameUsage  `protobuf:"bytes,7,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for each name in usage_of
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FactsResponse) Reset() {
 	*x = FactsResponse{}
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +4506,7 @@ func (x *FactsResponse) String() string {
 func (*FactsResponse) ProtoMessage() {}
 
 func (x *FactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +4519,7 @@ func (x *FactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsResponse.ProtoReflect.Descriptor instead.
 func (*FactsResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{58}
+	return file_slimfaas_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FactsResponse) GetAppliedIndex() uint64 {
@@ -5135,7 +4588,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5147,7 +4600,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5160,7 +4613,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{59}
+	return file_slimfaas_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Session) GetId() uint64 {
@@ -5224,7 +4677,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +4689,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +4702,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{60}
+	return file_slimfaas_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Lock) GetName() string {
@@ -5290,7 +4743,7 @@ type LastActivity struct {
 
 func (x *LastActivity) Reset() {
 	*x = LastActivity{}
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5302,7 +4755,7 @@ func (x *LastActivity) String() string {
 func (*LastActivity) ProtoMessage() {}
 
 func (x *LastActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5315,7 +4768,7 @@ func (x *LastActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastActivity.ProtoReflect.Descriptor instead.
 func (*LastActivity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+	return file_slimfaas_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LastActivity) GetFunction() string {
@@ -5343,7 +4796,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +4808,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +4821,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{62}
+	return file_slimfaas_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Override) GetFunction() string {
@@ -5401,7 +4854,7 @@ type DemandRequest struct {
 
 func (x *DemandRequest) Reset() {
 	*x = DemandRequest{}
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5413,7 +4866,7 @@ func (x *DemandRequest) String() string {
 func (*DemandRequest) ProtoMessage() {}
 
 func (x *DemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5426,7 +4879,7 @@ func (x *DemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandRequest.ProtoReflect.Descriptor instead.
 func (*DemandRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{63}
+	return file_slimfaas_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DemandRequest) GetWithTrouble() bool {
@@ -5445,7 +4898,7 @@ type ClusterRequest struct {
 
 func (x *ClusterRequest) Reset() {
 	*x = ClusterRequest{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +4910,7 @@ func (x *ClusterRequest) String() string {
 func (*ClusterRequest) ProtoMessage() {}
 
 func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +4923,7 @@ func (x *ClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClusterRequest) GetWithStatus() bool {
@@ -5490,14 +4943,14 @@ type ClusterResponse struct {
 	CommitIndex   uint64                 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	Members       []*Member              `protobuf:"bytes,7,rep,name=members,proto3" json:"members,omitempty"`
 	Installation  string                 `protobuf:"bytes,8,opt,name=installation,proto3" json:"installation,omitempty"`
-	Status        *ProcessStatus         `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"` // only with with_status; an older node omits it
+	Status        *ProcessStatus         `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"` // only with with_status
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterResponse) Reset() {
 	*x = ClusterResponse{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5509,7 +4962,7 @@ func (x *ClusterResponse) String() string {
 func (*ClusterResponse) ProtoMessage() {}
 
 func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5522,7 +4975,7 @@ func (x *ClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterResponse.ProtoReflect.Descriptor instead.
 func (*ClusterResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ClusterResponse) GetNode() string {
@@ -5612,7 +5065,7 @@ type ProcessStatus struct {
 
 func (x *ProcessStatus) Reset() {
 	*x = ProcessStatus{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5077,7 @@ func (x *ProcessStatus) String() string {
 func (*ProcessStatus) ProtoMessage() {}
 
 func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5090,7 @@ func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
 func (*ProcessStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ProcessStatus) GetName() string {
@@ -5758,7 +5211,7 @@ type StatusNote struct {
 
 func (x *StatusNote) Reset() {
 	*x = StatusNote{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5770,7 +5223,7 @@ func (x *StatusNote) String() string {
 func (*StatusNote) ProtoMessage() {}
 
 func (x *StatusNote) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5783,7 +5236,7 @@ func (x *StatusNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusNote.ProtoReflect.Descriptor instead.
 func (*StatusNote) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StatusNote) GetKind() NoteKind {
@@ -5825,7 +5278,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5837,7 +5290,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5850,7 +5303,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CertificateStatus) GetUse() string {
@@ -5887,7 +5340,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5899,7 +5352,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5912,7 +5365,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DiskStatus) GetUsedPercent() float64 {
@@ -5964,7 +5417,7 @@ type AccessSettings struct {
 
 func (x *AccessSettings) Reset() {
 	*x = AccessSettings{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +5429,7 @@ func (x *AccessSettings) String() string {
 func (*AccessSettings) ProtoMessage() {}
 
 func (x *AccessSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +5442,7 @@ func (x *AccessSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
 func (*AccessSettings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AccessSettings) GetLoopbackOnly() bool {
@@ -6068,7 +5521,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +5533,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +5546,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ProxyName) GetName() string {
@@ -6138,7 +5591,7 @@ type AmbiguousName struct {
 
 func (x *AmbiguousName) Reset() {
 	*x = AmbiguousName{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +5603,7 @@ func (x *AmbiguousName) String() string {
 func (*AmbiguousName) ProtoMessage() {}
 
 func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +5616,7 @@ func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
 func (*AmbiguousName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AmbiguousName) GetName() string {
@@ -6205,7 +5658,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6217,7 +5670,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6230,7 +5683,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -6258,7 +5711,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6270,7 +5723,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6283,7 +5736,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -6320,7 +5773,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6332,7 +5785,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6345,7 +5798,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -6392,7 +5845,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6404,7 +5857,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,7 +5870,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Member) GetName() string {
@@ -6477,7 +5930,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +5942,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +5955,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
 }
 
 type NodeResponse struct {
@@ -6515,14 +5968,14 @@ type NodeResponse struct {
 	Version              string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`                                                        // of the program
 	Unfinished           uint64                 `protobuf:"varint,7,opt,name=unfinished,proto3" json:"unfinished,omitempty"`                                                 // calls queued, running or waiting
 	Dead                 uint64                 `protobuf:"varint,8,opt,name=dead,proto3" json:"dead,omitempty"`
-	Format               *DataFormat            `protobuf:"bytes,9,opt,name=format,proto3" json:"format,omitempty"` // absent if the node is of an older release, or cannot read its state
+	Format               *DataFormat            `protobuf:"bytes,9,opt,name=format,proto3" json:"format,omitempty"` // absent if the node cannot read its state
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6534,7 +5987,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6547,7 +6000,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6625,7 +6078,7 @@ type DataFormat struct {
 
 func (x *DataFormat) Reset() {
 	*x = DataFormat{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6090,7 @@ func (x *DataFormat) String() string {
 func (*DataFormat) ProtoMessage() {}
 
 func (x *DataFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6103,7 @@ func (x *DataFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFormat.ProtoReflect.Descriptor instead.
 func (*DataFormat) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DataFormat) GetLog() uint32 {
@@ -6684,7 +6137,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6696,7 +6149,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6709,7 +6162,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6736,7 +6189,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6748,7 +6201,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6761,7 +6214,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6789,7 +6242,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6801,7 +6254,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6814,7 +6267,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6848,7 +6301,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6860,7 +6313,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6873,7 +6326,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6899,7 +6352,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +6364,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +6377,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6942,7 +6395,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6954,7 +6407,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6967,7 +6420,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 type BackupRequest struct {
@@ -6978,7 +6431,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6990,7 +6443,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7003,7 +6456,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 type BackupResponse struct {
@@ -7020,7 +6473,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7032,7 +6485,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7045,7 +6498,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -7119,7 +6572,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +6584,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +6597,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -7205,7 +6658,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +6670,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +6683,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -7251,7 +6704,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +6716,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +6729,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -7320,7 +6773,7 @@ type FunctionRecord struct {
 	Awaited []string `protobuf:"bytes,13,rep,name=awaited,proto3" json:"awaited,omitempty"`
 	// idle is set if the only reason for wanted is that the function was active within its idle timeout.
 	Idle bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
-	// own_namespace is the namespace in which SlimFaas runs. Older scalers omit it.
+	// own_namespace is the namespace in which SlimFaas runs.
 	OwnNamespace string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
 	// no_scale_down explains why SlimFaas never lowers the function's replicas. It is empty if SlimFaas may do so.
 	NoScaleDown string `protobuf:"bytes,21,opt,name=no_scale_down,json=noScaleDown,proto3" json:"no_scale_down,omitempty"`
@@ -7331,10 +6784,10 @@ type FunctionRecord struct {
 	// pause_subject is the name under which a pause of the function is stored. Empty: its own name.
 	PauseSubject string `protobuf:"bytes,32,opt,name=pause_subject,json=pauseSubject,proto3" json:"pause_subject,omitempty"`
 	// workload is name.namespace of a Kubernetes workload, however many namespaces are watched. It is empty for workers
-	// and jobs, on other platforms, and from a scaler of an older release.
+	// and jobs, and on other platforms.
 	Workload string `protobuf:"bytes,33,opt,name=workload,proto3" json:"workload,omitempty"`
 	// warnings describe annotations that are ignored or suspicious, such as a misspelt name. Unlike problems, they do
-	// not stop the function. Scalers of older releases send none.
+	// not stop the function.
 	Warnings []string `protobuf:"bytes,40,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// ports are the edge ports that the function has been granted. No port is granted to two functions.
 	Ports []*PortGrant `protobuf:"bytes,50,rep,name=ports,proto3" json:"ports,omitempty"`
@@ -7353,9 +6806,9 @@ type FunctionRecord struct {
 	Alias string `protobuf:"bytes,172,opt,name=alias,proto3" json:"alias,omitempty"`
 	// group_holder names the member of an exclusive group that keeps this function, or a dependency, from running.
 	GroupHolder string `protobuf:"bytes,60,opt,name=group_holder,json=groupHolder,proto3" json:"group_holder,omitempty"`
-	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set by a scaler of an
-	// older release, or if the function has problems or a misspelled stream annotation. Such a record says nothing about
-	// streams, and the function's subscriptions stay as they are.
+	// lists_streams is set if the specification's SubscribeStreams is complete and valid. It is not set if the function
+	// has problems or a misspelled stream annotation. Such a record says nothing about streams, and
+	// the function's subscriptions stay as they are.
 	ListsStreams bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
 	// wake_loop is how many times in a row the function was woken right after it went to sleep. It is 0 unless that has
 	// happened often enough to be a problem.
@@ -7369,7 +6822,7 @@ type FunctionRecord struct {
 	ReleasesHeldCalls bool `protobuf:"varint,92,opt,name=releases_held_calls,json=releasesHeldCalls,proto3" json:"releases_held_calls,omitempty"`
 	// yields_group is set while the function, or one of its dependencies, hands over its exclusive group.
 	YieldsGroup bool `protobuf:"varint,93,opt,name=yields_group,json=yieldsGroup,proto3" json:"yields_group,omitempty"`
-	// reason_code is the function.ReasonCode of reason. Older scalers omit it, so read it with FunctionRecord.Code.
+	// reason_code is the function.ReasonCode of reason.
 	ReasonCode string `protobuf:"bytes,140,opt,name=reason_code,json=reasonCode,proto3" json:"reason_code,omitempty"`
 	// last_failed_start is set until a start succeeds, the function changes or another scaler leads.
 	LastFailedStart *FailedStart `protobuf:"bytes,141,opt,name=last_failed_start,json=lastFailedStart,proto3" json:"last_failed_start,omitempty"`
@@ -7379,7 +6832,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +6844,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +6857,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -7692,7 +7145,7 @@ type FailedStart struct {
 
 func (x *FailedStart) Reset() {
 	*x = FailedStart{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7704,7 +7157,7 @@ func (x *FailedStart) String() string {
 func (*FailedStart) ProtoMessage() {}
 
 func (x *FailedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7717,7 +7170,7 @@ func (x *FailedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
 func (*FailedStart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FailedStart) GetCause() string {
@@ -7754,7 +7207,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7766,7 +7219,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7779,7 +7232,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7830,7 +7283,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7842,7 +7295,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7855,7 +7308,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7928,7 +7381,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7940,7 +7393,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7953,7 +7406,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7999,7 +7452,7 @@ type Replica struct {
 	SharedAddress bool `protobuf:"varint,9,opt,name=shared_address,json=sharedAddress,proto3" json:"shared_address,omitempty"`
 	// startup, if set, is used instead of probe until it has succeeded once.
 	Startup *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
-	// worker is set for a worker, whose id is in instance. A worker has no host and no ports, so an older edge never calls it.
+	// worker is set for a worker, whose id is in instance. A worker has no host and no ports.
 	Worker *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
 	// closure is set while the replica's stop waits for the edges to close connections.
 	Closure Closure `protobuf:"varint,12,opt,name=closure,proto3,enum=slimfaas.v1.Closure" json:"closure,omitempty"`
@@ -8014,15 +7467,15 @@ type Replica struct {
 	// awaits_restart is set if a restart has yet to replace it. See FunctionRecord.operator_stop.
 	AwaitsRestart bool `protobuf:"varint,22,opt,name=awaits_restart,json=awaitsRestart,proto3" json:"awaits_restart,omitempty"`
 	// serves is set while a draining replica takes calls like a ready one, because a restart waits for long requests. It
-	// is withdrawn before a stop in the same way as keeps_sessions. An older edge goes on holding calls back.
+	// is withdrawn before a stop in the same way as keeps_sessions.
 	Serves bool `protobuf:"varint,23,opt,name=serves,proto3" json:"serves,omitempty"`
 	// takes_events is set while a draining replica still gets events. It is withdrawn after the replica's connections have
-	// closed, and otherwise in the same way as keeps_sessions. An older edge sends such a replica no events.
+	// closed, and otherwise in the same way as keeps_sessions.
 	TakesEvents bool `protobuf:"varint,24,opt,name=takes_events,json=takesEvents,proto3" json:"takes_events,omitempty"`
 	// identity, if set, decides by which addresses the replica is recognized as a caller, in any state. Local processes
-	// and the replicas of older scalers have none, and are recognized by host unless they are gone.
+	// have none, and are recognized by host unless they are gone.
 	Identity *Identity `protobuf:"bytes,30,opt,name=identity,proto3" json:"identity,omitempty"`
-	// cause and crash_count are the code of detail. Older scalers omit them, so read them with Replica.Condition.
+	// cause and crash_count are the code of detail.
 	Cause         string `protobuf:"bytes,40,opt,name=cause,proto3" json:"cause,omitempty"`
 	CrashCount    uint32 `protobuf:"varint,41,opt,name=crash_count,json=crashCount,proto3" json:"crash_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8031,7 +7484,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8043,7 +7496,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8056,7 +7509,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Replica) GetName() string {
@@ -8212,7 +7665,7 @@ type Identity struct {
 	Addresses []*OwnAddress          `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	Pending   bool                   `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"` // it may already be using an address that the platform has not reported yet
 	// pending_since_unix_ms is when it got its node, and so could begin to run. It is absolute, because an edge may
-	// receive the record late. It is 0 in namespace_pods, and from a scaler of an older release.
+	// receive the record late. It is 0 in namespace_pods.
 	PendingSinceUnixMs int64 `protobuf:"varint,3,opt,name=pending_since_unix_ms,json=pendingSinceUnixMs,proto3" json:"pending_since_unix_ms,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -8220,7 +7673,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8232,7 +7685,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8245,7 +7698,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -8281,7 +7734,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8293,7 +7746,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8306,7 +7759,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -8334,7 +7787,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8346,7 +7799,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8359,7 +7812,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -8389,7 +7842,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8401,7 +7854,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8414,7 +7867,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -8474,7 +7927,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +7939,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +7952,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8583,7 +8036,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8595,7 +8048,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8608,7 +8061,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8634,7 +8087,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8646,7 +8099,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8659,7 +8112,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8680,7 +8133,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8692,7 +8145,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8705,7 +8158,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8740,7 +8193,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8752,7 +8205,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8765,7 +8218,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8795,7 +8248,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8807,7 +8260,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8820,7 +8273,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8857,7 +8310,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +8322,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +8335,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8928,7 +8381,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8940,7 +8393,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8953,7 +8406,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -9032,7 +8485,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9044,7 +8497,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9057,7 +8510,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -9092,7 +8545,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9104,7 +8557,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9117,7 +8570,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -9166,18 +8619,18 @@ type FunctionLoad struct {
 	Failed uint64 `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
 	// full names the ready replicas that neither accepted nor refused a connection in time during the last minute.
 	Full []string `protobuf:"bytes,16,rep,name=full,proto3" json:"full,omitempty"`
-	// The next two fields let other edges report health issues. Older edges omit both.
+	// The next two fields let other edges report health issues.
 	Outcomes *Outcomes `protobuf:"bytes,17,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	// How long pending requests have waited without any of them proceeding; 0 if there are none.
 	ParkedStillMs uint64 `protobuf:"varint,18,opt,name=parked_still_ms,json=parkedStillMs,proto3" json:"parked_still_ms,omitempty"`
 	// unreachable are the names of ready replicas that have never accepted a connection from this edge, and whose dials
-	// timed out in the last minute. An older edge lists them in full.
+	// timed out in the last minute.
 	Unreachable []string `protobuf:"bytes,19,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// connections counts the open TCP connections, for display. As activity, they are counted like upgraded connections:
 	// in parked while they wait for a replica, and then in in_flight, streams and DrainReport.
 	Connections uint32 `protobuf:"varint,30,opt,name=connections,proto3" json:"connections,omitempty"`
 	// standing counts the standing connections among in_flight, and silent the WebSockets and event streams among those
-	// on which nothing has been sent for five seconds. Older edges omit both.
+	// on which nothing has been sent for five seconds.
 	Standing uint32 `protobuf:"varint,31,opt,name=standing,proto3" json:"standing,omitempty"`
 	Silent   uint32 `protobuf:"varint,32,opt,name=silent,proto3" json:"silent,omitempty"`
 	// admitted counts the calls among in_flight that were taken because of Replica.keeps_sessions or nested_calls.
@@ -9188,7 +8641,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9200,7 +8653,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9213,7 +8666,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -9392,7 +8845,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9404,7 +8857,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9417,7 +8870,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -9472,7 +8925,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9484,7 +8937,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9497,7 +8950,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9519,7 +8972,7 @@ type LoadAsk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Edge  string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`
 	// If the request has a reply subject, each edge sends its report there, and includes only these functions and those
-	// with pending requests or recent failures. Older edges publish a full report instead.
+	// with pending requests or recent failures.
 	Functions     []string `protobuf:"bytes,2,rep,name=functions,proto3" json:"functions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9527,7 +8980,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9539,7 +8992,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9552,7 +9005,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9583,7 +9036,7 @@ type Attempt struct {
 	Status        uint32                 `protobuf:"varint,9,opt,name=status,proto3" json:"status,omitempty"` // 0 if there was no response
 	Error         string                 `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
 	Postponed     bool                   `protobuf:"varint,11,opt,name=postponed,proto3" json:"postponed,omitempty"` // the function responded that it is busy
-	Method        string                 `protobuf:"bytes,12,opt,name=method,proto3" json:"method,omitempty"`        // of an async call; an older edge omits it
+	Method        string                 `protobuf:"bytes,12,opt,name=method,proto3" json:"method,omitempty"`        // of an async call
 	Path          string                 `protobuf:"bytes,13,opt,name=path,proto3" json:"path,omitempty"`            // likewise; without the query
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9591,7 +9044,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9603,7 +9056,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9616,7 +9069,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9727,7 +9180,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9739,7 +9192,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9752,7 +9205,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9793,7 +9246,7 @@ func (x *AttemptsAsk) GetRequestLinesOf() [][]byte {
 type Attempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempts      []*Attempt             `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
-	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`   // only with with_status; an older edge omits it
+	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`   // only with with_status
 	Holders       []*Client              `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"` // only with with_status and a function: who has standing connections to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9801,7 +9254,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9813,7 +9266,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9826,7 +9279,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9863,7 +9316,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9875,7 +9328,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9888,7 +9341,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Client) GetFunction() string {
@@ -9929,7 +9382,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9941,7 +9394,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9954,7 +9407,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -10003,7 +9456,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +9468,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +9481,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -10133,18 +9586,17 @@ type DemandReport struct {
 	Part      uint32                 `protobuf:"varint,5,opt,name=part,proto3" json:"part,omitempty"`
 	Parts     uint32                 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`
 	Functions []*FunctionDemand      `protobuf:"bytes,7,rep,name=functions,proto3" json:"functions,omitempty"`
-	// The next two fields are set only in responses to with_trouble requests. Older queue nodes omit both.
+	// The next two fields are set only in responses to with_trouble requests.
 	Members        []*Member        `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	LateSchedules  []*LateSchedule  `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`     // the failing schedules of jobs, for edges that do not read schedules
-	FullDataStore  *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`  // absent: the store has capacity, or the node is older
+	FullDataStore  *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`  // absent: the store has capacity
 	Unwatched      []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                 // functions whose calls wait because their namespace is not watched or not known
 	StreamProblems []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"` // at most 1,000; only with with_trouble
 	UnreadStreams  []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`    // at most 10; only with with_trouble
 	RemovedJobs    []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`          // those that still have schedules; at most 1,000; only with with_trouble
-	Schedules      *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                // only with with_trouble; absent from an older node
+	Schedules      *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                // only with with_trouble
 	Limits         []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                      // at most 1,000; only with with_trouble
-	// has_leading_scaler is set if a leading scaler has just called this node. It is absent on the bus, and from an older
-	// node.
+	// has_leading_scaler is set if a leading scaler has just called this node. It is absent on the bus.
 	HasLeadingScaler bool `protobuf:"varint,111,opt,name=has_leading_scaler,json=hasLeadingScaler,proto3" json:"has_leading_scaler,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -10152,7 +9604,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10164,7 +9616,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10177,7 +9629,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -10314,7 +9766,7 @@ type LimitReport struct {
 
 func (x *LimitReport) Reset() {
 	*x = LimitReport{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10326,7 +9778,7 @@ func (x *LimitReport) String() string {
 func (*LimitReport) ProtoMessage() {}
 
 func (x *LimitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10339,7 +9791,7 @@ func (x *LimitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReport.ProtoReflect.Descriptor instead.
 func (*LimitReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *LimitReport) GetLimit() QueueLimit {
@@ -10397,7 +9849,7 @@ type ScheduleReport struct {
 
 func (x *ScheduleReport) Reset() {
 	*x = ScheduleReport{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10409,7 +9861,7 @@ func (x *ScheduleReport) String() string {
 func (*ScheduleReport) ProtoMessage() {}
 
 func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10422,7 +9874,7 @@ func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleReport.ProtoReflect.Descriptor instead.
 func (*ScheduleReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ScheduleReport) GetCount() uint32 {
@@ -10469,7 +9921,7 @@ type ScheduleFailure struct {
 
 func (x *ScheduleFailure) Reset() {
 	*x = ScheduleFailure{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10481,7 +9933,7 @@ func (x *ScheduleFailure) String() string {
 func (*ScheduleFailure) ProtoMessage() {}
 
 func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10494,7 +9946,7 @@ func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleFailure.ProtoReflect.Descriptor instead.
 func (*ScheduleFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ScheduleFailure) GetJob() string {
@@ -10557,7 +10009,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10569,7 +10021,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10582,7 +10034,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -10613,7 +10065,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10625,7 +10077,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10638,7 +10090,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -10690,7 +10142,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10702,7 +10154,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10715,7 +10167,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -10762,18 +10214,18 @@ type FunctionDemand struct {
 	Waiting     uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	HasNextTry  bool                   `protobuf:"varint,6,opt,name=has_next_try,json=hasNextTry,proto3" json:"has_next_try,omitempty"`
 	NextTryInMs uint64                 `protobuf:"varint,7,opt,name=next_try_in_ms,json=nextTryInMs,proto3" json:"next_try_in_ms,omitempty"` // until the earliest waiting call is due; 0 if it is due now
-	OldestMs    uint64                 `protobuf:"varint,8,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`              // how long the oldest due call has waited; 0 if none is due, or from an older node
+	OldestMs    uint64                 `protobuf:"varint,8,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`              // how long the oldest due call has waited; 0 if none is due
 	Dead        uint64                 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`                                      // the number of stored dead letters; only with with_trouble
-	// The concurrency allowed to a function that reports being busy; 0 if it is not throttled, or from an older node.
+	// The concurrency allowed to a function that reports being busy; 0 if it is not throttled.
 	AtOnce     uint32 `protobuf:"varint,10,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	BusyStatus uint32 `protobuf:"varint,11,opt,name=busy_status,json=busyStatus,proto3" json:"busy_status,omitempty"` // with at_once: the status by which it last reported being busy
 	BusyAgoMs  uint64 `protobuf:"varint,12,opt,name=busy_ago_ms,json=busyAgoMs,proto3" json:"busy_ago_ms,omitempty"`  // how long ago that was
 	// working_replicas names the replicas that have running or awaiting calls. If it is truncated, those that are not
-	// ready come first. An older node omits it.
+	// ready come first.
 	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
 	// abandoned counts the awaiting calls whose process has ended. They do not count for working_replicas.
 	Abandoned uint64 `protobuf:"varint,31,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
-	Stall     *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, if no call is due, or from an older node
+	Stall     *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, or if no call is due
 	// The calls that wait for their ordering key or for the rate limit are part of waiting, and not of queued, because
 	// more replicas would not start them.
 	Blocked       uint64        `protobuf:"varint,41,opt,name=blocked,proto3" json:"blocked,omitempty"`
@@ -10786,7 +10238,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10798,7 +10250,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10811,7 +10263,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10960,7 +10412,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10972,7 +10424,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10985,7 +10437,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -11029,7 +10481,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11041,7 +10493,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11054,7 +10506,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -11095,7 +10547,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11107,7 +10559,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11120,7 +10572,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -11141,7 +10593,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11153,7 +10605,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11166,7 +10618,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -11194,7 +10646,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11206,7 +10658,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11219,7 +10671,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{133}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -11291,7 +10743,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11303,7 +10755,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11316,7 +10768,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{134}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -11347,16 +10799,16 @@ type ExplainResponse struct {
 	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Json          []byte                 `protobuf:"bytes,2,opt,name=json,proto3" json:"json,omitempty"`
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // why a query has no value, or a function cannot be restarted
-	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun; an older scaler cannot restart, and only explains
-	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // the scaler that handled check_pause or release_to; an older scaler omits it
-	Status        *ProcessStatus         `protobuf:"bytes,11,opt,name=status,proto3" json:"status,omitempty"`       // only with with_status; an older scaler omits it
+	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun
+	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // the scaler that handled check_pause or release_to
+	Status        *ProcessStatus         `protobuf:"bytes,11,opt,name=status,proto3" json:"status,omitempty"`       // only with with_status
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[135]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11368,7 +10820,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[135]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11381,7 +10833,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{135}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -11440,7 +10892,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[136]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11452,7 +10904,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[136]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11465,7 +10917,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{136}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -11513,7 +10965,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[137]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11525,7 +10977,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[137]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11538,7 +10990,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{137}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -11598,7 +11050,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[138]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11610,7 +11062,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[138]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11623,7 +11075,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{138}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -11682,7 +11134,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[139]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11694,7 +11146,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[139]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11707,7 +11159,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{139}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -11740,14 +11192,14 @@ type EventResult struct {
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	DurationMs    uint64                 `protobuf:"varint,6,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	Skipped       bool                   `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`           // the event's path is private to the subscriber
-	Retryable     *bool                  `protobuf:"varint,8,opt,name=retryable,proto3,oneof" json:"retryable,omitempty"` // another attempt may follow the last one; older edges omit it
+	Retryable     *bool                  `protobuf:"varint,8,opt,name=retryable,proto3,oneof" json:"retryable,omitempty"` // another attempt may follow the last one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[140]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11759,7 +11211,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[140]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11772,7 +11224,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{140}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -12082,40 +11534,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\"R\n" +
 	"\x11GetResultResponse\x12%\n" +
 	"\x04call\x18\x01 \x01(\v2\x11.slimfaas.v1.CallR\x04call\x12\x16\n" +
-	"\x06answer\x18\x02 \x01(\fR\x06answer\"\x88\x01\n" +
-	"\x10ListCallsRequest\x12\x1a\n" +
-	"\bfunction\x18\x01 \x01(\tR\bfunction\x12,\n" +
-	"\x05state\x18\x02 \x01(\x0e2\x16.slimfaas.v1.CallStateR\x05state\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\fR\x05after\"c\n" +
-	"\x11ListCallsResponse\x12'\n" +
-	"\x05calls\x18\x01 \x03(\v2\x11.slimfaas.v1.CallR\x05calls\x12%\n" +
-	"\x04code\x18\x02 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\"\x8a\x01\n" +
-	"\x12CancelCallsRequest\x12\x1a\n" +
-	"\bfunction\x18\x01 \x01(\tR\bfunction\x12,\n" +
-	"\x05state\x18\x02 \x01(\x0e2\x16.slimfaas.v1.CallStateR\x05state\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05after\x18\x04 \x01(\fR\x05after\"R\n" +
-	"\x13CancelCallsResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\x12%\n" +
-	"\x04code\x18\x02 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\"Y\n" +
-	"\x0fListDeadRequest\x12\x1a\n" +
-	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\fR\x05after\"b\n" +
-	"\x10ListDeadResponse\x12%\n" +
-	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\x12'\n" +
-	"\x05calls\x18\x02 \x03(\v2\x11.slimfaas.v1.CallR\x05calls\"<\n" +
-	"\x0eRedriveRequest\x12\x1a\n" +
-	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\fR\x02id\"'\n" +
-	"\x0fRedriveResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\":\n" +
-	"\fPurgeRequest\x12\x1a\n" +
-	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\fR\x02id\"%\n" +
-	"\rPurgeResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\x8f\x05\n" +
+	"\x06answer\x18\x02 \x01(\fR\x06answer\"\x8f\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -12847,18 +12266,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x18SCHEDULE_CAUSE_CANCELLED\x10\x02\x12\x1a\n" +
 	"\x16SCHEDULE_CAUSE_SKIPPED\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_CAUSE_REFUSED\x10\x04\x12\x1e\n" +
-	"\x1aSCHEDULE_CAUSE_NOT_STARTED\x10\x052\xf8\a\n" +
+	"\x1aSCHEDULE_CAUSE_NOT_STARTED\x10\x052\x8b\x05\n" +
 	"\fQueueService\x12A\n" +
 	"\x06Submit\x12\x1a.slimfaas.v1.SubmitRequest\x1a\x1b.slimfaas.v1.SubmitResponse\x12?\n" +
 	"\aDeliver\x12\x16.slimfaas.v1.DeliverUp\x1a\x18.slimfaas.v1.DeliverDown(\x010\x01\x12J\n" +
 	"\tHeartbeat\x12\x1d.slimfaas.v1.HeartbeatRequest\x1a\x1e.slimfaas.v1.HeartbeatResponse\x12D\n" +
 	"\aGetCall\x12\x1b.slimfaas.v1.GetCallRequest\x1a\x1c.slimfaas.v1.GetCallResponse\x12J\n" +
-	"\tGetResult\x12\x1d.slimfaas.v1.GetResultRequest\x1a\x1e.slimfaas.v1.GetResultResponse\x12G\n" +
-	"\bListDead\x12\x1c.slimfaas.v1.ListDeadRequest\x1a\x1d.slimfaas.v1.ListDeadResponse\x12D\n" +
-	"\aRedrive\x12\x1b.slimfaas.v1.RedriveRequest\x1a\x1c.slimfaas.v1.RedriveResponse\x12>\n" +
-	"\x05Purge\x12\x19.slimfaas.v1.PurgeRequest\x1a\x1a.slimfaas.v1.PurgeResponse\x12J\n" +
-	"\tListCalls\x12\x1d.slimfaas.v1.ListCallsRequest\x1a\x1e.slimfaas.v1.ListCallsResponse\x12P\n" +
-	"\vCancelCalls\x12\x1f.slimfaas.v1.CancelCallsRequest\x1a .slimfaas.v1.CancelCallsResponse\x12>\n" +
+	"\tGetResult\x12\x1d.slimfaas.v1.GetResultRequest\x1a\x1e.slimfaas.v1.GetResultResponse\x12>\n" +
 	"\x05Facts\x12\x19.slimfaas.v1.FactsRequest\x1a\x1a.slimfaas.v1.FactsResponse\x12?\n" +
 	"\x06Demand\x12\x1a.slimfaas.v1.DemandRequest\x1a\x19.slimfaas.v1.DemandReport\x12D\n" +
 	"\aCluster\x12\x1b.slimfaas.v1.ClusterRequest\x1a\x1c.slimfaas.v1.ClusterResponse\x12R\n" +
@@ -12889,7 +12303,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 144)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(QueueLimit)(0),              // 1: slimfaas.v1.QueueLimit
@@ -12950,111 +12364,101 @@ var file_slimfaas_proto_goTypes = []any{
 	(*GetCallResponse)(nil),      // 56: slimfaas.v1.GetCallResponse
 	(*GetResultRequest)(nil),     // 57: slimfaas.v1.GetResultRequest
 	(*GetResultResponse)(nil),    // 58: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 59: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 60: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 61: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 62: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 63: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 64: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 65: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 66: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 67: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 68: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 69: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 70: slimfaas.v1.FactsRequest
-	(*NameUsage)(nil),            // 71: slimfaas.v1.NameUsage
-	(*FactsResponse)(nil),        // 72: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 73: slimfaas.v1.Session
-	(*Lock)(nil),                 // 74: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 75: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 76: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 77: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 78: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 79: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 80: slimfaas.v1.ProcessStatus
-	(*StatusNote)(nil),           // 81: slimfaas.v1.StatusNote
-	(*CertificateStatus)(nil),    // 82: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 83: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 84: slimfaas.v1.AccessSettings
-	(*ProxyName)(nil),            // 85: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 86: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 87: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 88: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 89: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 90: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 91: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 92: slimfaas.v1.NodeResponse
-	(*DataFormat)(nil),           // 93: slimfaas.v1.DataFormat
-	(*AddMemberRequest)(nil),     // 94: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 95: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 96: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 97: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 98: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 99: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 100: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 101: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 102: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 103: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 104: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 105: slimfaas.v1.FunctionRecord
-	(*FailedStart)(nil),          // 106: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 107: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 108: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 109: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 110: slimfaas.v1.Replica
-	(*Identity)(nil),             // 111: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 112: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 113: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 114: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 115: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 116: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 117: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 118: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 119: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 120: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 121: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 122: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 123: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 124: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 125: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 126: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 127: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 128: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 129: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 130: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 131: slimfaas.v1.Attempts
-	(*Client)(nil),               // 132: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 133: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 134: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 135: slimfaas.v1.DemandReport
-	(*LimitReport)(nil),          // 136: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 137: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 138: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 139: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 140: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 141: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 142: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 143: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 144: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 145: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 146: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 147: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 148: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 149: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 150: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 151: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 152: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 153: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 154: slimfaas.v1.EventResult
-	nil,                          // 155: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 156: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 157: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 158: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 159: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 160: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 161: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 162: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 163: slimfaas.v1.ReadFileRequest
+	(*Call)(nil),                 // 59: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 60: slimfaas.v1.FactsRequest
+	(*NameUsage)(nil),            // 61: slimfaas.v1.NameUsage
+	(*FactsResponse)(nil),        // 62: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 63: slimfaas.v1.Session
+	(*Lock)(nil),                 // 64: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 65: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 66: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 67: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 68: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 69: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 70: slimfaas.v1.ProcessStatus
+	(*StatusNote)(nil),           // 71: slimfaas.v1.StatusNote
+	(*CertificateStatus)(nil),    // 72: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 73: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 74: slimfaas.v1.AccessSettings
+	(*ProxyName)(nil),            // 75: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 76: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 77: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 78: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 79: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 80: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 81: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 82: slimfaas.v1.NodeResponse
+	(*DataFormat)(nil),           // 83: slimfaas.v1.DataFormat
+	(*AddMemberRequest)(nil),     // 84: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 85: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 86: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 87: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 88: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 89: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 90: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 91: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 92: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 94: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
+	(*FailedStart)(nil),          // 96: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 97: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 98: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 99: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 100: slimfaas.v1.Replica
+	(*Identity)(nil),             // 101: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 102: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 103: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 104: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 105: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 106: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 107: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 108: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 109: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 110: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 111: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 112: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 113: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 114: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 115: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 116: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 117: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 118: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 119: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 120: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 121: slimfaas.v1.Attempts
+	(*Client)(nil),               // 122: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 123: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 124: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 125: slimfaas.v1.DemandReport
+	(*LimitReport)(nil),          // 126: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 127: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 128: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 129: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 130: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 131: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 132: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 133: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 134: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 135: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 136: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 137: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 138: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 139: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 140: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 141: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 142: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 143: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 144: slimfaas.v1.EventResult
+	nil,                          // 145: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 146: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 147: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 148: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 149: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 150: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 151: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 152: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 153: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -13071,14 +12475,14 @@ var file_slimfaas_proto_depIdxs = []int32{
 	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	158, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	159, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	148, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	149, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	159, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	149, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
 	20,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	42,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	160, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	150, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 23: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 24: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -13108,154 +12512,137 @@ var file_slimfaas_proto_depIdxs = []int32{
 	51,  // 48: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
 	52,  // 49: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
 	54,  // 50: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	69,  // 51: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	69,  // 52: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
-	6,   // 53: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	69,  // 54: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
-	0,   // 55: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
-	6,   // 56: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
-	0,   // 57: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
-	0,   // 58: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	69,  // 59: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
-	6,   // 60: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	73,  // 61: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	74,  // 62: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	75,  // 63: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	76,  // 64: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	155, // 65: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
-	4,   // 66: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	90,  // 67: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	80,  // 68: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	82,  // 69: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	83,  // 70: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	84,  // 71: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	87,  // 72: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	89,  // 73: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	109, // 74: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	132, // 75: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	156, // 76: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
-	81,  // 77: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
-	7,   // 78: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
-	85,  // 79: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	88,  // 80: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	79,  // 81: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	93,  // 82: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
-	90,  // 83: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	102, // 84: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	103, // 85: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	104, // 86: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	110, // 87: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	86,  // 88: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	9,   // 89: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	108, // 90: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	111, // 91: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	109, // 92: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	107, // 93: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	106, // 94: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	10,  // 95: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	114, // 96: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	114, // 97: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	113, // 98: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 99: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 100: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	111, // 101: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	112, // 102: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 103: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	157, // 104: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	104, // 105: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	116, // 106: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	104, // 107: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	115, // 108: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	105, // 109: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	110, // 110: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	105, // 111: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	104, // 112: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	125, // 113: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	123, // 114: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	124, // 115: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	124, // 116: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	134, // 117: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	133, // 118: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	133, // 119: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	127, // 120: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	126, // 121: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	129, // 122: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	80,  // 123: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	132, // 124: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	104, // 125: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	142, // 126: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	90,  // 127: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	141, // 128: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	161, // 129: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	140, // 130: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	139, // 131: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	137, // 132: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	136, // 133: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	1,   // 134: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 135: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	138, // 136: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	138, // 137: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 138: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	144, // 139: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	143, // 140: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	69,  // 141: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	148, // 142: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	80,  // 143: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	162, // 144: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	152, // 145: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	154, // 146: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	71,  // 147: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 148: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 149: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 150: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 151: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 152: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	63,  // 153: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	65,  // 154: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	67,  // 155: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	59,  // 156: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	61,  // 157: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	70,  // 158: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	77,  // 159: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	78,  // 160: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 161: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	158, // 162: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	163, // 163: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	117, // 164: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	91,  // 165: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	94,  // 166: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	95,  // 167: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	96,  // 168: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	98,  // 169: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	100, // 170: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 171: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 172: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 173: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 174: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 175: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	64,  // 176: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	66,  // 177: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	68,  // 178: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	60,  // 179: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	62,  // 180: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	72,  // 181: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	135, // 182: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	79,  // 183: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 184: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	160, // 185: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 186: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	118, // 187: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	92,  // 188: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	97,  // 189: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	97,  // 190: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	97,  // 191: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	99,  // 192: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	101, // 193: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	171, // [171:194] is the sub-list for method output_type
-	148, // [148:171] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	59,  // 51: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	59,  // 52: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	6,   // 53: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
+	63,  // 54: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	64,  // 55: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	65,  // 56: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	66,  // 57: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	145, // 58: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	4,   // 59: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	80,  // 60: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	70,  // 61: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	72,  // 62: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	73,  // 63: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	74,  // 64: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	77,  // 65: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	79,  // 66: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	99,  // 67: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	122, // 68: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	146, // 69: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	71,  // 70: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
+	7,   // 71: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
+	75,  // 72: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	78,  // 73: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	69,  // 74: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	83,  // 75: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
+	80,  // 76: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	92,  // 77: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	93,  // 78: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	94,  // 79: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	100, // 80: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	76,  // 81: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	9,   // 82: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	98,  // 83: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	101, // 84: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	99,  // 85: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	97,  // 86: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	96,  // 87: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	10,  // 88: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	104, // 89: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	104, // 90: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	103, // 91: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 92: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 93: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	101, // 94: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	102, // 95: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 96: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	147, // 97: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 98: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	106, // 99: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	94,  // 100: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	105, // 101: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 102: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	100, // 103: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 104: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 105: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	115, // 106: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	113, // 107: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	114, // 108: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	114, // 109: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	124, // 110: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	123, // 111: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	123, // 112: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	117, // 113: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	116, // 114: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	119, // 115: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 116: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	122, // 117: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 118: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	132, // 119: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 120: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	131, // 121: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	151, // 122: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	130, // 123: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	129, // 124: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	127, // 125: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	126, // 126: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	1,   // 127: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 128: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	128, // 129: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	128, // 130: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 131: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	134, // 132: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	133, // 133: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 134: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	138, // 135: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 136: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	152, // 137: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	142, // 138: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	144, // 139: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 140: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 141: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 142: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 143: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 144: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 145: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 146: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 147: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 148: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 149: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	148, // 150: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	153, // 151: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	107, // 152: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 153: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 154: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 155: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 156: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 157: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 158: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 159: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 160: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 161: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 162: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 163: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 164: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	125, // 165: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 166: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 167: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	150, // 168: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 169: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	108, // 170: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 171: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 172: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 173: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 174: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 175: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 176: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	159, // [159:177] is the sub-list for method output_type
+	141, // [141:159] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -13301,22 +12688,22 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[87].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[77].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[93].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[133].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[134].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[140].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[83].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[123].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[124].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[130].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   144,
+			NumMessages:   134,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

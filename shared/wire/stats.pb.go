@@ -337,7 +337,7 @@ type StatsCalls struct {
 	Calls         uint32                 `protobuf:"varint,1,opt,name=calls,proto3" json:"calls,omitempty"`
 	Errors        uint32                 `protobuf:"varint,2,opt,name=errors,proto3" json:"errors,omitempty"`
 	Seconds       float32                `protobuf:"fixed32,3,opt,name=seconds,proto3" json:"seconds,omitempty"`   // of all these calls together
-	Durations     []byte                 `protobuf:"bytes,4,opt,name=durations,proto3" json:"durations,omitempty"` // a histogram of these calls, encoded by package histogram; empty from an older edge
+	Durations     []byte                 `protobuf:"bytes,4,opt,name=durations,proto3" json:"durations,omitempty"` // a histogram of these calls, encoded by package histogram
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -93,14 +92,10 @@ func TestWorkloadWaitsForWorkerNameOfOtherNamespace(t *testing.T) {
 					t.Fatalf("call of the workload: %v", r)
 				}
 				k.eventually("the subscription is refused", func() bool { return len(k.leader.streams.Refusals("orders")) == 1 })
-				letters, err := k.client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: "mailer.x"}))
-				if err != nil || len(letters.Msg.GetCalls()) != 0 {
-					t.Fatalf("dead letters of the workload: %v, %v", letters, err)
+				if letters := k.listDeadLetters("mailer.x", ""); len(letters) != 0 {
+					t.Fatalf("dead letters of the workload = %+v, want none", letters)
 				}
-				_, err = k.client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: c.shownAs}))
-				if err != nil {
-					t.Fatal(err)
-				}
+				k.redriveDeadLetters(c.shownAs, "", 1)
 				if c.shownAs == c.worker {
 					k.expectDelivery(id, c.worker, "", 404)
 					k.expectDelivery(k.submitWorkloadCall(c.worker, ""), c.worker, "", 404)
@@ -113,10 +108,7 @@ func TestWorkloadWaitsForWorkerNameOfOtherNamespace(t *testing.T) {
 					k.putRecord(&wire.FunctionRecord{Name: "mailer.x", Workload: "mailer.x", Namespace: "x"})
 				}
 
-				_, err = k.client.Purge(t.Context(), connect.NewRequest(&wire.PurgeRequest{Function: c.shownAs}))
-				if err != nil {
-					t.Fatal(err)
-				}
+				k.expectOperatorResponse("DELETE /dead-letters/{}", c.shownAs, "", 200, `{"Purged":`)
 				k.expectTakeover(c.worker)
 				if c.shownAs == c.worker {
 					if r := k.submit(k.client, acceptOp(newID(), c.worker, "late"))[0]; r.GetCode() == wire.Code_CODE_OK {

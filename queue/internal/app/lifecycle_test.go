@@ -127,26 +127,16 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 			}
 		}
 		expectElapsed(t, "the expiry", start, 200*time.Millisecond)
-		listDeadLetters := func(after []byte, limit uint32) *wire.ListDeadResponse {
-			r, err := client.ListDead(t.Context(),
-				connect.NewRequest(&wire.ListDeadRequest{Function: "f", Limit: limit, After: after}))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return r.Msg
+		newest := c.listDeadLetters("f", "limit=1")
+		if len(newest) != 1 || newest[0].LastError == nil || !strings.Contains(*newest[0].LastError, "expired") {
+			t.Fatalf("first page = %+v, want one expired call", newest)
 		}
-		newest := listDeadLetters(nil, 1)
-		if len(newest.GetCalls()) != 1 || !strings.Contains(newest.GetCalls()[0].GetLastError(), "expired") {
-			t.Fatalf("first page %v", newest)
+		oldest := c.listDeadLetters("f", "after="+newest[0].ID)
+		if len(oldest) != 1 || oldest[0].ID == newest[0].ID {
+			t.Fatalf("second page = %+v, want only the other call", oldest)
 		}
-		// A limit of 0 selects the default page size.
-		oldest := listDeadLetters(newest.GetCalls()[0].GetId(), 0)
-		if len(oldest.GetCalls()) != 1 || bytes.Equal(oldest.GetCalls()[0].GetId(), newest.GetCalls()[0].GetId()) {
-			t.Fatalf("second page %v", oldest)
-		}
-		if emptyPage := listDeadLetters(oldest.GetCalls()[0].GetId(), 0); emptyPage.GetCode() != wire.Code_CODE_OK ||
-			len(emptyPage.GetCalls()) != 0 {
-			t.Fatalf("third page %v", emptyPage)
+		if page := c.listDeadLetters("f", "after="+oldest[0].ID); len(page) != 0 {
+			t.Fatalf("third page = %+v, want it empty", page)
 		}
 		c.submitCall(client, "g") // stays queued, because g has no replica
 		c.eventually("the demand has the dead calls and the age of the others", func() bool {
@@ -166,17 +156,9 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 			len(report.Msg.GetFunctions()) != 1 {
 			t.Errorf("scalers are told of functions that only have dead calls: %v, %v", report, err)
 		}
-		if cancelled, err := client.CancelCalls(t.Context(),
-			connect.NewRequest(&wire.CancelCallsRequest{Function: "g"})); err != nil {
-			t.Fatalf("cancelling: %v, %v", cancelled, err)
-		}
-		redriven, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f", Id: first}))
-		if err != nil || redriven.Msg.GetCount() != 1 {
-			t.Fatalf("redriving one: %v, %v", redriven, err)
-		}
-		if r := listDeadLetters(first, 0); r.GetCode() != wire.Code_CODE_NOT_FOUND {
-			t.Fatalf("listing after a call that is not dead: %v", r)
-		}
+		c.cancelCalls("g", "", 1)
+		c.redriveDeadLetters("f", "id="+formatID(first), 1)
+		c.expectOperatorResponse("GET /dead-letters/{}", "f", "after="+formatID(first), 404, "not among the dead letters")
 		c.putFunction("f", withRetryDelays(), "f-0")
 		edge := c.attachEdge(leader, "edge-0", "a", 10)
 		grant := edge.nextGrant()
@@ -185,14 +167,8 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		}
 		edge.respond(grant, 200)
 		c.waitForFinalState(client, first, stateSucceeded, 1)
-		purged, err := client.Purge(t.Context(), connect.NewRequest(&wire.PurgeRequest{Function: "f"}))
-		if err != nil || purged.Msg.GetCount() != 1 {
-			t.Fatalf("purging: %v, %v", purged, err)
-		}
-		if again, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f"})); err != nil ||
-			again.Msg.GetCount() != 0 {
-			t.Fatalf("redriving none: %v, %v", again, err)
-		}
+		c.purgeDeadLetters("f", 1)
+		c.redriveDeadLetters("f", "", 0)
 		text := leader.scrapeMetrics(t)
 		for _, line := range []string{
 			`slimfaas_async_accepted_total{function="f"} 2`, `slimfaas_async_redriven_total{function="f"} 1`,

@@ -131,14 +131,10 @@ func (k *kubeQueue) expectFunctionsWithCalls(functions, unwatched string) {
 // up by its ID returns the same function name.
 func (k *kubeQueue) expectOnlyCall(name string, id []byte) {
 	k.t.Helper()
-	list, err := k.client.ListCalls(k.t.Context(), connect.NewRequest(&wire.ListCallsRequest{Function: name}))
-	if err != nil {
-		k.t.Fatal(err)
-	}
-	calls := list.Msg.GetCalls()
+	calls := k.listCalls(name, "")
 	// The 0 tells getCall not to wait for the call to finish.
-	if len(calls) != 1 || string(calls[0].GetId()) != string(id) || k.getCall(k.client, id, 0).GetFunction() != name {
-		k.t.Fatalf("calls of %s: got %v, want %x", name, calls, id)
+	if len(calls) != 1 || calls[0].ID != formatID(id) || k.getCall(k.client, id, 0).GetFunction() != name {
+		k.t.Fatalf("calls of %s: got %+v, want %s", name, calls, formatID(id))
 	}
 }
 
@@ -188,14 +184,10 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 				watchNamespaces(change.after)
 				k.expectDelivery(queuedID, change.newName, "api.x", 200)
 
-				letters, err := k.client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: change.newName}))
-				if err != nil || len(letters.Msg.GetCalls()) != 1 {
-					t.Fatalf("dead letters: %v, %v", letters, err)
+				if letters := k.listDeadLetters(change.newName, ""); len(letters) != 1 {
+					t.Fatalf("dead letters = %+v, want one", letters)
 				}
-				_, err = k.client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: change.newName}))
-				if err != nil {
-					t.Fatal(err)
-				}
+				k.redriveDeadLetters(change.newName, "", 1)
 				k.expectDelivery(deadID, change.newName, "api.x", 200)
 			})
 		})
@@ -262,10 +254,7 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 		k.publishTable("y", "api.y")
 		k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
 		k.expectOnlyCall("api@", id)
-		cancelled, err := k.client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: "api@"}))
-		if err != nil || cancelled.Msg.GetCount() != 1 {
-			t.Fatalf("cancelling: %v, %v", cancelled, err)
-		}
+		k.cancelCalls("api@", "", 1)
 	})
 }
 
@@ -304,11 +293,10 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 			return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(),
 				connect.WithInterceptors(bearerToken(k.tokens[role])))
 		}
-		// Open the session of an edge that supports workers, which it signals by a suffix on its incarnation. The
-		// result's Index is the session's ID.
+		// Open the session of an edge. The result's Index is the session's ID.
 		session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 			Name:        "edge-0",
-			Incarnation: "b" + wire.WorkerSupportSuffix,
+			Incarnation: "b",
 			Kind:        wire.SessionKind_SESSION_KIND_EDGE,
 		}}})[0].GetIndex()
 		for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {

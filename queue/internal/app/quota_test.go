@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -68,10 +69,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 
 		// Each of these functions has three calls, two of them external.
 		for _, function := range []string{"f0", "f1"} {
-			cancelled, err := client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: function}))
-			if err != nil || cancelled.Msg.GetCount() != 3 {
-				t.Fatalf("CancelCalls(%s) = %v, %v, want a count of 3", function, cancelled, err)
-			}
+			c.cancelCalls(function, "", 3)
 		}
 		expectResult("external call after others were cancelled", submit("other", externalCaller), wire.Code_CODE_OK, 0)
 
@@ -207,13 +205,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 		deadLetterID := c.submitCallWith(client, "shop", expireAtOnce)
 		// The call becomes a dead letter after 0 attempts.
 		c.waitForFinalState(client, deadLetterID, stateDead, 0)
-		listDead := func(function string) []*wire.Call {
-			r, err := client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: function}))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return r.Msg.GetCalls()
-		}
+		listDead := func(function string) []callview.Line { return c.listDeadLetters(function, "") }
 		var lastID []byte
 		for range 30 {
 			lastID = c.submitCallWith(client, "flooded", expireAtOnce)
@@ -233,7 +225,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 			return strings.Contains(text, "fn=flooded deleted=") &&
 				strings.Contains(text, "QUEUE_DEAD_COUNT_PER_FUNCTION=8")
 		})
-		if remaining := listDead("shop"); len(remaining) != 1 || !bytes.Equal(remaining[0].GetId(), deadLetterID) {
+		if remaining := listDead("shop"); len(remaining) != 1 || remaining[0].ID != formatID(deadLetterID) {
 			t.Errorf("the shop has %v", remaining)
 		}
 	})

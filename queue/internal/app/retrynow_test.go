@@ -6,38 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
-	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
-
-// expectOperatorResponse sends a request such as "GET /async-calls" to the leader, and returns the response's body.
-func (c *cluster) expectOperatorResponse(request, function, query string, status uint32, text string) string {
-	c.t.Helper()
-	method, route, _ := strings.Cut(request, " ")
-	address, _ := c.waitForLeader().Addr()
-	client := wireconnect.NewAskServiceClient(c.newHTTPClient(), "http://"+address.String(),
-		connect.WithInterceptors(bearerToken(c.tokens["edge"])))
-	r, err := client.Ask(c.t.Context(), connect.NewRequest(&wire.AskRequest{
-		Method:   method,
-		Route:    []byte(route),
-		Function: []byte(function),
-		Query:    []byte(query),
-		Operator: true,
-	}))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	body := string(r.Msg.GetBody())
-	if r.Msg.GetStatus() != status || !strings.Contains(body, text) {
-		c.t.Fatalf("%s %s %s: %d %s, want %d %s", request, function, query, r.Msg.GetStatus(), body, status, text)
-	}
-	return body
-}
 
 func (c *cluster) retryCall(id []byte, status uint32, text string) {
 	c.t.Helper()

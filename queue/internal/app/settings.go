@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
-	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/typed"

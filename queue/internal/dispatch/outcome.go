@@ -133,9 +133,9 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:
-		// Edges of older releases send no reason, so fall back to a generic one. "DefaultAsync" is the
-		// configuration section that it tells the user to change, and "" stands for the unknown redirect
-		// target. OutcomeDead fails the call permanently, which makes it a dead letter.
+		// The edge sends no reason if its copy of the configuration counts the status as a success. "DefaultAsync" is
+		// the configuration section that the generic reason tells the user to change, and "" stands for the unknown
+		// redirect target. OutcomeDead fails the call permanently, which makes it a dead letter.
 		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:

@@ -293,9 +293,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		grant.Payload = payload
 		grant.BodySize = att.Body.Size
 		grant.BodySum = att.Body.Checksum
-		// Size counts the body although the body is not sent here. An older edge, which does not know
-		// uploaded bodies, then keeps waiting for the missing bytes instead of calling the function without
-		// them.
+		// Size is that of the whole request, although the body is not sent here.
 		grant.Size += att.Body.Size
 	}
 	err = send(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: grant}})

@@ -250,7 +250,7 @@ func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bo
 }
 
 // listSuccessors returns the responding voters that are not leaving. The one with the highest applied index comes
-// first, because a leader of an older release refuses none.
+// first, because it has the least to catch up on.
 func listSuccessors(leaderInfo *wire.NodeResponse, statuses []nodeStatus, namesToRemove []string) []string {
 	names := slices.DeleteFunc(voterNames(leaderInfo), func(name string) bool {
 		return findNode(statuses, name).response == nil || slices.Contains(namesToRemove, name)

@@ -215,8 +215,7 @@ func isCutOff(member *wire.Member, follower *wire.NodeResponse) bool {
 }
 
 // clockSkewMs returns how far member's clock is ahead. member comes from the leader's response, if there is a
-// leader. Leaders of older releases always report 0, so for 0 it falls back to the first nonzero skew that
-// any node reports for that member.
+// leader. If it shows no skew, the result is the first nonzero one that any node reports for that member.
 func clockSkewMs(member *wire.Member, statuses []nodeStatus) (ms int64) {
 	ms = member.GetClockSkewMs()
 	for _, status := range statuses {

@@ -7,7 +7,7 @@ import (
 )
 
 // HeaderStopping is "true" in a response to AdminService.Node if the node is about to stop, so that others do not
-// count on its vote. In a request, "true" or "false" sets that. An older node ignores it.
+// count on its vote. In a request, "true" or "false" sets that.
 const HeaderStopping = "Slimfaas-Stopping"
 
 // stopAnnouncementTTL ends the announcement of a node that did not stop after all.

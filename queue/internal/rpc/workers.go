@@ -137,8 +137,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			continue
 		case !isWorkerName && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
-			// Refused: the worker would receive the calls that a removed workload left under this name. Edges
-			// of older releases do not know this verdict, and show NotNow instead.
+			// Refused: the worker would receive the calls that a removed workload left under this name.
 			p.response.NotNow = "a workload's calls are stored under this name"
 			continue
 		case !isWorkerName && j.GetCallsWait():
@@ -166,13 +165,6 @@ func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
 	// Version 0 means that some member does not know the worker state machine.
 	if p.server.config.Node.KindVersion(workerfsm.Kind.Name) == 0 {
 		return "a queue node runs an older release"
-	}
-	for _, s := range m.Sessions() {
-		isEdge := wire.SessionKind(s.Kind) == wire.SessionKind_SESSION_KIND_EDGE
-		// An edge that supports workers appends this suffix to its incarnation, the ID of its process.
-		if isEdge && !s.Expired && !strings.HasSuffix(s.Incarnation, wire.WorkerSupportSuffix) {
-			return "an edge runs an older release"
-		}
 	}
 	switch s, sessionExists := m.Session(p.session); {
 	case !sessionExists || s.Expired:

@@ -59,17 +59,6 @@ const (
 	QueueServiceGetCallProcedure = "/slimfaas.v1.QueueService/GetCall"
 	// QueueServiceGetResultProcedure is the fully-qualified name of the QueueService's GetResult RPC.
 	QueueServiceGetResultProcedure = "/slimfaas.v1.QueueService/GetResult"
-	// QueueServiceListDeadProcedure is the fully-qualified name of the QueueService's ListDead RPC.
-	QueueServiceListDeadProcedure = "/slimfaas.v1.QueueService/ListDead"
-	// QueueServiceRedriveProcedure is the fully-qualified name of the QueueService's Redrive RPC.
-	QueueServiceRedriveProcedure = "/slimfaas.v1.QueueService/Redrive"
-	// QueueServicePurgeProcedure is the fully-qualified name of the QueueService's Purge RPC.
-	QueueServicePurgeProcedure = "/slimfaas.v1.QueueService/Purge"
-	// QueueServiceListCallsProcedure is the fully-qualified name of the QueueService's ListCalls RPC.
-	QueueServiceListCallsProcedure = "/slimfaas.v1.QueueService/ListCalls"
-	// QueueServiceCancelCallsProcedure is the fully-qualified name of the QueueService's CancelCalls
-	// RPC.
-	QueueServiceCancelCallsProcedure = "/slimfaas.v1.QueueService/CancelCalls"
 	// QueueServiceFactsProcedure is the fully-qualified name of the QueueService's Facts RPC.
 	QueueServiceFactsProcedure = "/slimfaas.v1.QueueService/Facts"
 	// QueueServiceDemandProcedure is the fully-qualified name of the QueueService's Demand RPC.
@@ -115,17 +104,6 @@ type QueueServiceClient interface {
 	GetCall(context.Context, *connect.Request[wire.GetCallRequest]) (*connect.Response[wire.GetCallResponse], error)
 	// GetResult reads the function's response to a call whose caller asked to keep it, linearizably.
 	GetResult(context.Context, *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error)
-	// ListDead lists the dead letters of a function, newest first, linearizably.
-	ListDead(context.Context, *connect.Request[wire.ListDeadRequest]) (*connect.Response[wire.ListDeadResponse], error)
-	// Redrive puts dead letters back into the queue. They keep their IDs and positions, and their attempt counts restart.
-	// Calls that become dead letters during the redrive are not included.
-	Redrive(context.Context, *connect.Request[wire.RedriveRequest]) (*connect.Response[wire.RedriveResponse], error)
-	// Purge deletes dead letters.
-	Purge(context.Context, *connect.Request[wire.PurgeRequest]) (*connect.Response[wire.PurgeResponse], error)
-	// ListCalls lists unfinished calls in the order in which they were accepted, linearizably.
-	ListCalls(context.Context, *connect.Request[wire.ListCallsRequest]) (*connect.Response[wire.ListCallsResponse], error)
-	// CancelCalls cancels the calls of one function that are queued or waiting when it starts.
-	CancelCalls(context.Context, *connect.Request[wire.CancelCallsRequest]) (*connect.Response[wire.CancelCallsResponse], error)
 	// Facts reads sessions, locks, history and operator overrides, linearizably, from one applied index.
 	Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error)
 	// Demand reads the full demand of every function from the leader.
@@ -179,36 +157,6 @@ func NewQueueServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(queueServiceMethods.ByName("GetResult")),
 			connect.WithClientOptions(opts...),
 		),
-		listDead: connect.NewClient[wire.ListDeadRequest, wire.ListDeadResponse](
-			httpClient,
-			baseURL+QueueServiceListDeadProcedure,
-			connect.WithSchema(queueServiceMethods.ByName("ListDead")),
-			connect.WithClientOptions(opts...),
-		),
-		redrive: connect.NewClient[wire.RedriveRequest, wire.RedriveResponse](
-			httpClient,
-			baseURL+QueueServiceRedriveProcedure,
-			connect.WithSchema(queueServiceMethods.ByName("Redrive")),
-			connect.WithClientOptions(opts...),
-		),
-		purge: connect.NewClient[wire.PurgeRequest, wire.PurgeResponse](
-			httpClient,
-			baseURL+QueueServicePurgeProcedure,
-			connect.WithSchema(queueServiceMethods.ByName("Purge")),
-			connect.WithClientOptions(opts...),
-		),
-		listCalls: connect.NewClient[wire.ListCallsRequest, wire.ListCallsResponse](
-			httpClient,
-			baseURL+QueueServiceListCallsProcedure,
-			connect.WithSchema(queueServiceMethods.ByName("ListCalls")),
-			connect.WithClientOptions(opts...),
-		),
-		cancelCalls: connect.NewClient[wire.CancelCallsRequest, wire.CancelCallsResponse](
-			httpClient,
-			baseURL+QueueServiceCancelCallsProcedure,
-			connect.WithSchema(queueServiceMethods.ByName("CancelCalls")),
-			connect.WithClientOptions(opts...),
-		),
 		facts: connect.NewClient[wire.FactsRequest, wire.FactsResponse](
 			httpClient,
 			baseURL+QueueServiceFactsProcedure,
@@ -243,11 +191,6 @@ type queueServiceClient struct {
 	heartbeat   *connect.Client[wire.HeartbeatRequest, wire.HeartbeatResponse]
 	getCall     *connect.Client[wire.GetCallRequest, wire.GetCallResponse]
 	getResult   *connect.Client[wire.GetResultRequest, wire.GetResultResponse]
-	listDead    *connect.Client[wire.ListDeadRequest, wire.ListDeadResponse]
-	redrive     *connect.Client[wire.RedriveRequest, wire.RedriveResponse]
-	purge       *connect.Client[wire.PurgeRequest, wire.PurgeResponse]
-	listCalls   *connect.Client[wire.ListCallsRequest, wire.ListCallsResponse]
-	cancelCalls *connect.Client[wire.CancelCallsRequest, wire.CancelCallsResponse]
 	facts       *connect.Client[wire.FactsRequest, wire.FactsResponse]
 	demand      *connect.Client[wire.DemandRequest, wire.DemandReport]
 	cluster     *connect.Client[wire.ClusterRequest, wire.ClusterResponse]
@@ -277,31 +220,6 @@ func (c *queueServiceClient) GetCall(ctx context.Context, req *connect.Request[w
 // GetResult calls slimfaas.v1.QueueService.GetResult.
 func (c *queueServiceClient) GetResult(ctx context.Context, req *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error) {
 	return c.getResult.CallUnary(ctx, req)
-}
-
-// ListDead calls slimfaas.v1.QueueService.ListDead.
-func (c *queueServiceClient) ListDead(ctx context.Context, req *connect.Request[wire.ListDeadRequest]) (*connect.Response[wire.ListDeadResponse], error) {
-	return c.listDead.CallUnary(ctx, req)
-}
-
-// Redrive calls slimfaas.v1.QueueService.Redrive.
-func (c *queueServiceClient) Redrive(ctx context.Context, req *connect.Request[wire.RedriveRequest]) (*connect.Response[wire.RedriveResponse], error) {
-	return c.redrive.CallUnary(ctx, req)
-}
-
-// Purge calls slimfaas.v1.QueueService.Purge.
-func (c *queueServiceClient) Purge(ctx context.Context, req *connect.Request[wire.PurgeRequest]) (*connect.Response[wire.PurgeResponse], error) {
-	return c.purge.CallUnary(ctx, req)
-}
-
-// ListCalls calls slimfaas.v1.QueueService.ListCalls.
-func (c *queueServiceClient) ListCalls(ctx context.Context, req *connect.Request[wire.ListCallsRequest]) (*connect.Response[wire.ListCallsResponse], error) {
-	return c.listCalls.CallUnary(ctx, req)
-}
-
-// CancelCalls calls slimfaas.v1.QueueService.CancelCalls.
-func (c *queueServiceClient) CancelCalls(ctx context.Context, req *connect.Request[wire.CancelCallsRequest]) (*connect.Response[wire.CancelCallsResponse], error) {
-	return c.cancelCalls.CallUnary(ctx, req)
 }
 
 // Facts calls slimfaas.v1.QueueService.Facts.
@@ -338,17 +256,6 @@ type QueueServiceHandler interface {
 	GetCall(context.Context, *connect.Request[wire.GetCallRequest]) (*connect.Response[wire.GetCallResponse], error)
 	// GetResult reads the function's response to a call whose caller asked to keep it, linearizably.
 	GetResult(context.Context, *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error)
-	// ListDead lists the dead letters of a function, newest first, linearizably.
-	ListDead(context.Context, *connect.Request[wire.ListDeadRequest]) (*connect.Response[wire.ListDeadResponse], error)
-	// Redrive puts dead letters back into the queue. They keep their IDs and positions, and their attempt counts restart.
-	// Calls that become dead letters during the redrive are not included.
-	Redrive(context.Context, *connect.Request[wire.RedriveRequest]) (*connect.Response[wire.RedriveResponse], error)
-	// Purge deletes dead letters.
-	Purge(context.Context, *connect.Request[wire.PurgeRequest]) (*connect.Response[wire.PurgeResponse], error)
-	// ListCalls lists unfinished calls in the order in which they were accepted, linearizably.
-	ListCalls(context.Context, *connect.Request[wire.ListCallsRequest]) (*connect.Response[wire.ListCallsResponse], error)
-	// CancelCalls cancels the calls of one function that are queued or waiting when it starts.
-	CancelCalls(context.Context, *connect.Request[wire.CancelCallsRequest]) (*connect.Response[wire.CancelCallsResponse], error)
 	// Facts reads sessions, locks, history and operator overrides, linearizably, from one applied index.
 	Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error)
 	// Demand reads the full demand of every function from the leader.
@@ -398,36 +305,6 @@ func NewQueueServiceHandler(svc QueueServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(queueServiceMethods.ByName("GetResult")),
 		connect.WithHandlerOptions(opts...),
 	)
-	queueServiceListDeadHandler := connect.NewUnaryHandler(
-		QueueServiceListDeadProcedure,
-		svc.ListDead,
-		connect.WithSchema(queueServiceMethods.ByName("ListDead")),
-		connect.WithHandlerOptions(opts...),
-	)
-	queueServiceRedriveHandler := connect.NewUnaryHandler(
-		QueueServiceRedriveProcedure,
-		svc.Redrive,
-		connect.WithSchema(queueServiceMethods.ByName("Redrive")),
-		connect.WithHandlerOptions(opts...),
-	)
-	queueServicePurgeHandler := connect.NewUnaryHandler(
-		QueueServicePurgeProcedure,
-		svc.Purge,
-		connect.WithSchema(queueServiceMethods.ByName("Purge")),
-		connect.WithHandlerOptions(opts...),
-	)
-	queueServiceListCallsHandler := connect.NewUnaryHandler(
-		QueueServiceListCallsProcedure,
-		svc.ListCalls,
-		connect.WithSchema(queueServiceMethods.ByName("ListCalls")),
-		connect.WithHandlerOptions(opts...),
-	)
-	queueServiceCancelCallsHandler := connect.NewUnaryHandler(
-		QueueServiceCancelCallsProcedure,
-		svc.CancelCalls,
-		connect.WithSchema(queueServiceMethods.ByName("CancelCalls")),
-		connect.WithHandlerOptions(opts...),
-	)
 	queueServiceFactsHandler := connect.NewUnaryHandler(
 		QueueServiceFactsProcedure,
 		svc.Facts,
@@ -464,16 +341,6 @@ func NewQueueServiceHandler(svc QueueServiceHandler, opts ...connect.HandlerOpti
 			queueServiceGetCallHandler.ServeHTTP(w, r)
 		case QueueServiceGetResultProcedure:
 			queueServiceGetResultHandler.ServeHTTP(w, r)
-		case QueueServiceListDeadProcedure:
-			queueServiceListDeadHandler.ServeHTTP(w, r)
-		case QueueServiceRedriveProcedure:
-			queueServiceRedriveHandler.ServeHTTP(w, r)
-		case QueueServicePurgeProcedure:
-			queueServicePurgeHandler.ServeHTTP(w, r)
-		case QueueServiceListCallsProcedure:
-			queueServiceListCallsHandler.ServeHTTP(w, r)
-		case QueueServiceCancelCallsProcedure:
-			queueServiceCancelCallsHandler.ServeHTTP(w, r)
 		case QueueServiceFactsProcedure:
 			queueServiceFactsHandler.ServeHTTP(w, r)
 		case QueueServiceDemandProcedure:
@@ -509,26 +376,6 @@ func (UnimplementedQueueServiceHandler) GetCall(context.Context, *connect.Reques
 
 func (UnimplementedQueueServiceHandler) GetResult(context.Context, *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.GetResult is not implemented"))
-}
-
-func (UnimplementedQueueServiceHandler) ListDead(context.Context, *connect.Request[wire.ListDeadRequest]) (*connect.Response[wire.ListDeadResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.ListDead is not implemented"))
-}
-
-func (UnimplementedQueueServiceHandler) Redrive(context.Context, *connect.Request[wire.RedriveRequest]) (*connect.Response[wire.RedriveResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.Redrive is not implemented"))
-}
-
-func (UnimplementedQueueServiceHandler) Purge(context.Context, *connect.Request[wire.PurgeRequest]) (*connect.Response[wire.PurgeResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.Purge is not implemented"))
-}
-
-func (UnimplementedQueueServiceHandler) ListCalls(context.Context, *connect.Request[wire.ListCallsRequest]) (*connect.Response[wire.ListCallsResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.ListCalls is not implemented"))
-}
-
-func (UnimplementedQueueServiceHandler) CancelCalls(context.Context, *connect.Request[wire.CancelCallsRequest]) (*connect.Response[wire.CancelCallsResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.CancelCalls is not implemented"))
 }
 
 func (UnimplementedQueueServiceHandler) Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
