@@ -85,8 +85,8 @@ func (j *joinStream) send(message wire.LocalJoined) {
 
 // Errors returned by Client.Join.
 var (
-	// ErrJoinUnsupported means that the running supervisor is of a release without the join route.
-	ErrJoinUnsupported = errors.New("the running stack is from an older release and cannot be joined")
+	// ErrJoinUnsupported means that the running supervisor accepts no clients, as under `slimfaas local up`.
+	ErrJoinUnsupported = errors.New("the running stack cannot be joined")
 	// ErrSupervisorExited means that the response stream ended after the join was accepted.
 	ErrSupervisorExited = errors.New("the supervisor has exited")
 	// ErrSupervisorUnavailable means that the supervisor cannot be reached or is stopping.

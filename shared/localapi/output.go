@@ -1,7 +1,6 @@
 package localapi
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"time"
@@ -10,37 +9,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReplicaLogs is implemented by a Backend that supports all log options. The server then calls CopyReplicaLog
-// instead of Output.
-type ReplicaLogs interface {
-	CopyReplicaLog(ctx context.Context, w io.Writer, function, replica string, options logquery.Options) error
-}
-
-// RunLogs is implemented by a Runs that supports all log options. The server then calls CopyRunLog instead of
-// Output.
-type RunLogs interface {
-	CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error
-}
-
 func (s *Server) writeReplicaOutput(r *http.Request, w io.Writer, options logquery.Options) error {
-	function, replica := r.FormValue("function"), r.FormValue("replica")
-	if logs, ok := s.opts.Backend.(ReplicaLogs); ok {
-		return logs.CopyReplicaLog(r.Context(), w, function, replica, options)
-	}
-	if options.NeedsTimes() {
-		return logquery.OutdatedError("the agent")
-	}
-	return s.opts.Backend.Output(r.Context(), w, function, replica, options.TailLines, options.Follow)
+	return s.opts.Backend.CopyReplicaLog(r.Context(), w, r.FormValue("function"), r.FormValue("replica"), options)
 }
 
 func (s *Server) writeRunOutput(r *http.Request, w io.Writer, options logquery.Options) error {
-	if logs, ok := s.opts.Runs.(RunLogs); ok {
-		return logs.CopyRunLog(r.Context(), w, r.PathValue("name"), options)
-	}
-	if options.NeedsTimes() {
-		return logquery.OutdatedError("the agent")
-	}
-	return s.opts.Runs.Output(r.Context(), w, r.PathValue("name"), options.TailLines, options.Follow)
+	return s.opts.Runs.CopyRunLog(r.Context(), w, r.PathValue("name"), options)
 }
 
 // outputHandler returns a handler that streams the log lines that writeOutput writes.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,9 +22,9 @@ type Runs interface {
 	// WatchRuns starts a watch of jobs and runs, and UnwatchRuns ends it.
 	WatchRuns() *Watcher
 	UnwatchRuns(watcher *Watcher)
-	// Output writes the last lines of a run's output to w. If follow is true, it goes on streaming until the
-	// run ends or ctx is done.
-	Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
+	// CopyRunLog writes a run's output to w. With options.Follow, it goes on streaming until the run ends or ctx is
+	// done.
+	CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error
 }
 
 func (s *Server) registerRunRoutes(mux *http.ServeMux) {

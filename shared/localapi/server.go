@@ -64,9 +64,9 @@ type Backend interface {
 	Unwatch(watcher *Watcher)
 	// Revision returns the revision of the last event.
 	Revision() uint64
-	// Output writes the last lines of a replica's output to w, and keeps streaming if follow is true. An
-	// empty replica name selects the newest one, even if it has exited.
-	Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error
+	// CopyReplicaLog writes a replica's output to w, and keeps streaming with options.Follow. An empty replica name
+	// selects the newest one, even if it has exited.
+	CopyReplicaLog(ctx context.Context, w io.Writer, function, replica string, options logquery.Options) error
 }
 
 // Watcher receives events as lines of JSON. Watchers are created by a Feed or by package ledger.

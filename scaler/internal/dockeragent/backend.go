@@ -35,14 +35,7 @@ func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.publishedState.Components(), d.publishedState.Workloads()
 }
 
-var _ localapi.ReplicaLogs = (*Driver)(nil)
-
-// Output implements localapi.Backend.
-func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
-	return d.CopyReplicaLog(ctx, w, function, replica, logquery.Options{TailLines: tailLines, Follow: follow})
-}
-
-// CopyReplicaLog implements localapi.ReplicaLogs. It copies the log of the named replica to w, or that of the most
+// CopyReplicaLog implements localapi.Backend. It copies the log of the named replica to w, or that of the most
 // recently started one if replica is empty. A stopped container keeps its log, so following continues across
 // sleep and wake.
 func (d *Driver) CopyReplicaLog(

@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -155,7 +156,8 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 	}
 	var log strings.Builder
 	// Copy the last 2 lines of the run's log. The true argument follows the log until the run has ended.
-	if err := r.Output(t.Context(), &log, "ends", 2, true); err != nil || !strings.HasPrefix(log.String(), "red big") {
+	err := r.CopyRunLog(t.Context(), &log, "ends", logquery.Options{TailLines: 2, Follow: true})
+	if err != nil || !strings.HasPrefix(log.String(), "red big") {
 		t.Errorf("Output() wrote %q, %v, want it to begin with %q", log.String(), err, "red big")
 	}
 	if err := r.DropRun("ends", 5); err != nil {
@@ -163,7 +165,8 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 	}
 	waitForState(wire.LocalEventRunDeleted)
 	// ErrUnknownFunction is also the error for an unknown run.
-	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknownFunction) {
+	err = r.CopyRunLog(t.Context(), &log, "ends", logquery.Options{TailLines: 2})
+	if !errors.Is(err, localapi.ErrUnknownFunction) {
 		t.Errorf("the dropped run still has output: %v", err)
 	}
 }

@@ -18,14 +18,7 @@ func (r *Runner) WatchRuns() *localapi.Watcher { return r.runStates.Watch() }
 // UnwatchRuns implements localapi.Runs.
 func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.runStates.Unwatch(w) }
 
-var _ localapi.RunLogs = (*Runner)(nil)
-
-// Output implements localapi.Runs.
-func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
-	return r.CopyRunLog(ctx, w, name, logquery.Options{TailLines: tailLines, Follow: follow})
-}
-
-// CopyRunLog implements localapi.RunLogs. It copies the named run's log to w and, with options.Follow,
+// CopyRunLog implements localapi.Runs. It copies the named run's log to w and, with options.Follow,
 // keeps copying until the run ends. The log is kept until the run is deleted. If the run or its log does
 // not exist, it returns ErrUnknownFunction, which is the API's "not found" error for runs too.
 func (r *Runner) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {

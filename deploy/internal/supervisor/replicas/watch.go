@@ -31,14 +31,7 @@ func (f *Fleet) publish(w *workload) {
 	}
 }
 
-var _ localapi.ReplicaLogs = (*Fleet)(nil)
-
-// Output implements localapi.Backend.
-func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
-	return f.CopyReplicaLog(ctx, w, function, replica, logquery.Options{TailLines: tailLines, Follow: follow})
-}
-
-// CopyReplicaLog implements localapi.ReplicaLogs. With options.Follow, it blocks until ctx is done.
+// CopyReplicaLog implements localapi.Backend. With options.Follow, it blocks until ctx is done.
 //
 // An empty replica selects the active one with the highest index. All processes of one replica name share a
 // log, so following it continues when the function scales to zero and back.

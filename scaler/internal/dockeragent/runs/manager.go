@@ -169,14 +169,7 @@ func (r *Manager) WatchRuns() *localapi.Watcher { return r.publishedState.Watch(
 // UnwatchRuns implements localapi.Runs.
 func (r *Manager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
 
-var _ localapi.RunLogs = (*Manager)(nil)
-
-// Output implements localapi.Runs.
-func (r *Manager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
-	return r.CopyRunLog(ctx, w, name, logquery.Options{TailLines: tailLines, Follow: follow})
-}
-
-// CopyRunLog implements localapi.RunLogs.
+// CopyRunLog implements localapi.Runs.
 func (r *Manager) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	r.mu.Lock()
 	tracked := r.runs[name]
