@@ -20,8 +20,7 @@ func (c *Client) WatchHosts(ctx context.Context, r *wire.WatchHostsRequest) (*wi
 		})
 }
 
-// StaleHosts is like WatchHosts, but needs no leader: it returns the newest list that any node has. Nodes of an older
-// release count as having an empty list.
+// StaleHosts is like WatchHosts, but needs no leader: it returns the newest list that any node has.
 func (c *Client) StaleHosts(ctx context.Context) (*wire.WatchHostsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()
@@ -31,14 +30,11 @@ func (c *Client) StaleHosts(ctx context.Context) (*wire.WatchHostsResponse, erro
 	for i, url := range c.options.Endpoints {
 		requests.Go(func() {
 			response, err := c.node(url).hosts.WatchHosts(ctx, connect.NewRequest(&wire.WatchHostsRequest{AllowStale: true}))
-			switch {
-			case err == nil:
-				lists[i] = response.Msg
-			case connect.CodeOf(err) == connect.CodeUnimplemented:
-				lists[i] = &wire.WatchHostsResponse{}
-			default:
+			if err != nil {
 				errs[i] = err
+				return
 			}
+			lists[i] = response.Msg
 		})
 	}
 	requests.Wait()

@@ -71,9 +71,6 @@ func (n *node) readLog(ctx context.Context, req *wire.ReadLogRequest, w io.Write
 	}()
 	for stream.Receive() {
 		wroteOutput = true
-		if logquery.FromRequest(req).NeedsTimes() && !stream.Msg().GetTimesApplied() {
-			return true, logquery.OutdatedError("the scaler")
-		}
 		logquery.ReportRunStarts(w, stream.Msg().GetRunStarts())
 		if _, err := w.Write(stream.Msg().GetText()); err != nil {
 			return true, fmt.Errorf("writing log output: %w", err)

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// NameUsage returns what is stored under each function name. The result is empty if the leader runs an older release.
+// NameUsage returns what is stored under each function name.
 func (c *Client) NameUsage(ctx context.Context, names ...string) (map[string]*wire.NameUsage, error) {
 	response, err := callLeader(ctx, c, "reading what is stored under a name", 0,
 		func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
