@@ -102,7 +102,6 @@ type Driver struct {
 	names           names.Registry
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
-	previousAgent   previousAgent
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same short name.
@@ -152,7 +151,6 @@ func New(o Options) (*Driver, error) {
 		refreshLocks:        map[string]*refreshLock{},
 		names:               names.Registry{},
 		jobDependencies:     map[compose.Key]*derivedDependencies{},
-		previousAgent:       readPreviousAgent(o.StateDir),
 		socket:              socketMonitor{log: o.Log},
 	}
 	if err := d.loadNames(); err != nil {

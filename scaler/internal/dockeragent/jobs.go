@@ -73,7 +73,7 @@ func (d *Driver) hasFunctions(project string) bool {
 }
 
 // NameJobs implements runs.Agent. Among new jobs, the agent's own project takes precedence, and then the oldest
-// container, as in earlier releases.
+// container.
 func (d *Driver) NameJobs(ctx context.Context, found []*runs.Template) (named []*runs.Template, err error) {
 	if len(found) > 0 {
 		select {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -81,105 +80,18 @@ func TestFunctionThatVanishesWhileAgentIsDownKeepsItsName(t *testing.T) {
 	}
 }
 
-func TestOwnerIsInferredAfterAnUpgrade(t *testing.T) {
+func TestUnownedNameGoesToOwnProjectAndThenToOldestContainer(t *testing.T) {
 	t.Parallel()
-	for want, sinceOtherStopped := range map[string]time.Duration{"sleeping": -time.Minute, "older": time.Minute} {
+	for ownProject, want := range map[string]string{"": "older", "newer": "newer"} {
 		d := newInertDriver(t)
-		d.previousAgent.savedAt = time.Now()
-		d.savedStartTimes = map[string]time.Time{"sleeping-app": {}}
-		addSleepingService(d, "sleeping", "app")
+		d.ownProject = ownProject
+		addSleepingService(d, "newer", "app")
 		addSleepingService(d, "older", "app")
-		d.workloadByContainer["sleeping-app"].primaryContainer().createdAt = time.Unix(1, 0)
-		older := &d.workloadByContainer["older-app"].primaryContainer().state
-		older.Status = plan.Running
-		older.StartedAt = older.ExitedAt.Add(sinceOtherStopped)
+		d.workloadByContainer["older-app"].primaryContainer().createdAt = time.Unix(1, 0)
+		d.workloadByContainer["newer-app"].primaryContainer().createdAt = time.Unix(2, 0)
 		d.nameInitialWorkloads()
 		if got := d.publishedState.Workload("app").Project; got != want {
-			t.Errorf("app belongs to %s, want %s", got, want)
-		}
-	}
-}
-
-// Without evidence of sleep, the name goes where a restart of the earlier release would have put it.
-func TestUpgradeDoesNotMistakeOtherStopsForSleep(t *testing.T) {
-	t.Parallel()
-	keepRunning := func(_, newer *containerInfo) { newer.state.Status = plan.Running }
-	for name, test := range map[string]struct {
-		change           func(older, newer *containerInfo) // at first, older runs and newer has exited with 0
-		ownProject, want string
-	}{
-		"both run":       {change: keepRunning, want: "older"},
-		"own project":    {change: keepRunning, ownProject: "newer", want: "newer"},
-		"terminated":     {change: func(_, c *containerInfo) { c.state.ExitCode = 143 }, want: "newer"},
-		"crashed":        {change: func(_, c *containerInfo) { c.state.ExitCode = 1 }, want: "older"},
-		"out of memory":  {change: func(_, c *containerInfo) { c.inspected.State.OOMKilled = true }, want: "older"},
-		"paused by user": {change: func(_, c *containerInfo) { c.state.Status = plan.Paused }, want: "older"},
-		"paused to sleep": {want: "newer", change: func(_, c *containerInfo) {
-			c.state.Status = plan.Paused
-			c.labels[function.AnnotationSleepMode] = "pause"
-		}},
-		"fails when stopped": {want: "newer", change: func(_, c *containerInfo) {
-			c.state.ExitCode = 1
-			c.state.AlwaysRestarts = true
-		}},
-		"reboot while the owner sleeps": {want: "older", change: func(older, newer *containerInfo) {
-			older.state.Status = plan.Exited
-			newer.state.StartedAt = older.state.ExitedAt.Add(time.Hour)
-			newer.state.ExitedAt = older.state.ExitedAt.Add(2 * time.Hour)
-		}},
-	} {
-		d := newInertDriver(t)
-		d.previousAgent.savedAt = time.Now()
-		d.ownProject = test.ownProject
-		d.savedStartTimes = map[string]time.Time{"older": {}, "newer": {}}
-		older := exitedContainer("older")
-		older.state.Status = plan.Running
-		newer := exitedContainer("newer")
-		newer.createdAt = older.createdAt.Add(time.Second)
-		test.change(older, newer)
-		for _, info := range []*containerInfo{older, newer} {
-			info.project = info.state.ID
-			info.functionName = "app"
-			d.restoredStopCauses = map[string]plan.StopCause{info.state.ID: plan.CauseUnexplainedServerStop}
-			d.updateContainer(info.state.ID, info, true)
-		}
-		d.nameInitialWorkloads()
-		if got := d.publishedState.Workload("app").Project; got != test.want {
-			t.Errorf("%s: app belongs to %s, want %s", name, got, test.want)
-		}
-	}
-}
-
-// The container of the project older was created 100 minutes ago and runs. That of newer was created 90 minutes ago,
-// and has stopped cleanly. All times are in minutes before now.
-func TestUpgradeTellsStoppedDuplicateFromSleepingOwner(t *testing.T) {
-	t.Parallel()
-	ago := func(minutes int) time.Time { return time.Now().Add(-time.Duration(minutes) * time.Minute) }
-	for name, test := range map[string]struct {
-		agentStarted, saved, stopped int
-		replaces, want               string
-	}{
-		"lost at the agent's start": {agentStarted: 80, saved: 10, stopped: 50, replaces: "id", want: "older"},
-		"stopped for the upgrade":   {agentStarted: 95, saved: 0, stopped: 0, replaces: "id", want: "older"},
-		"stopped after the agent":   {agentStarted: 95, saved: 60, stopped: 50, want: "older"},
-		"stopped by the agent":      {agentStarted: 95, saved: 10, stopped: 50, want: "newer"},
-		"recreated and long asleep": {agentStarted: 95, saved: 60, stopped: 50, replaces: "id", want: "newer"},
-	} {
-		d := newInertDriver(t)
-		d.previousAgent = previousAgent{startedAt: ago(test.agentStarted), savedAt: ago(test.saved)}
-		d.savedStartTimes = map[string]time.Time{"older-app": {}, "newer-app": {}}
-		addSleepingService(d, "older", "app")
-		addSleepingService(d, "newer", "app", compose.LabelReplaces, test.replaces)
-		older := d.workloadByContainer["older-app"].primaryContainer()
-		older.createdAt = ago(100)
-		older.state.Status = plan.Running
-		d.updateContainer("older-app", older, true)
-		newer := d.workloadByContainer["newer-app"].primaryContainer()
-		newer.createdAt = ago(90)
-		newer.state.ExitedAt = ago(test.stopped)
-		d.nameInitialWorkloads()
-		if got := d.publishedState.Workload("app").Project; got != test.want {
-			t.Errorf("%s: app belongs to %s, want %s", name, got, test.want)
+			t.Errorf("with the own project %q, app belongs to %s, want %s", ownProject, got, want)
 		}
 	}
 }

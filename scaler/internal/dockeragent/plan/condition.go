@@ -6,7 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// waitingCondition says why a wanted container is not running. Older edges look for the word "crash" in its text.
+// waitingCondition says why a wanted container is not running.
 func (ctr *trackedContainer) waitingCondition() function.Condition {
 	hasCrashed := ctr.Status == Restarting || ctr.stopCause == CauseCrash
 	keepsExitingEarly := ctr.hasExited() && ctr.ExitCode == 0 && ctr.crashCount > 1 && !ctr.WasReady
