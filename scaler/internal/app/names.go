@@ -40,7 +40,7 @@ func (a *App) settleClaims(ctx context.Context, keeper orchestrator.NameKeeper) 
 			return
 		}
 		for _, f := range pending {
-			// A scaler of an older release ignores claims, so calls may be stored under the qualified name too.
+			// Stored calls may be under the qualified name too, where a rename would strand them.
 			isUnused, err := a.areNamesUnused(ctx, f.ClaimedName, f.Name)
 			if err == nil {
 				err = keeper.SettleClaim(ctx, f.Name, isUnused)
@@ -57,10 +57,13 @@ func (a *App) areNamesUnused(ctx context.Context, names ...string) (bool, error)
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	usage, err := a.queue.NameUsage(ctx, names...)
+	if err != nil {
+		return false, err
+	}
 	paused := a.workloads.Snapshot().PausedKeys()
 	return !slices.ContainsFunc(names, func(name string) bool {
-		return usage[name] == nil || usage[name].GetInUse() || slices.Contains(paused, name)
-	}), err
+		return usage[name].GetInUse() || slices.Contains(paused, name)
+	}), nil
 }
 
 // releaseName serves an operator's release of a short name, and returns the project that has it now. It sets
@@ -101,8 +104,6 @@ func (a *App) checkRelease(ctx context.Context, name string) (problem string, er
 	switch {
 	case err != nil:
 		return "", err
-	case usage[name] == nil:
-		return "the queue's leader runs an older release; upgrade it first", nil
 	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
 		var suggest wire.Suggester // commands do not translate the names of Compose services
 		return fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
@@ -137,15 +138,13 @@ func (a *App) explainMissingFunction(ctx context.Context, name string) string {
 	return ""
 }
 
-// reportVanished adds the vanished functions to status, as notes and in the sentences that older edges read. It only
-// counts those beyond maxNoteBytes.
+// reportVanished adds the vanished functions to status, as notes and as sentences. It only counts those beyond
+// maxNoteBytes.
 func reportVanished(status *wire.ProcessStatus, functions []orchestrator.VanishedFunction) {
 	add := func(name, detail, sentence string) {
 		status.VanishedFunctions = append(status.VanishedFunctions, sentence)
-		if functions[0].Remedy != "" { // an older agent sends only sentences
-			status.Notes = append(status.Notes,
-				&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_FUNCTION_VANISHED, Function: name, Detail: detail})
-		}
+		status.Notes = append(status.Notes,
+			&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_FUNCTION_VANISHED, Function: name, Detail: detail})
 	}
 	size := 0
 	for i, f := range functions {

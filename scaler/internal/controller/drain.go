@@ -129,7 +129,6 @@ func callTimeout(f *workload.Function) time.Duration {
 }
 
 // awaitsCallbacks reports whether the drain must wait for all of the function's async calls that await their callback.
-// That works even with an older queue, which does not name their replicas.
 func (st *functionState) awaitsCallbacks(reason drain.Reason) bool {
 	stopsAll := reason == drain.Restart || reason == drain.Pause
 	return st.turn.AwaitsCallbacks || (stopsAll && st.decisionInput.AsyncCalls.OwedCallbacks() > 0)

@@ -2,12 +2,7 @@ package controller
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -16,21 +11,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// supportCheckAttempts is how often the leader asks the other programs whether they support pauses before it
-// concludes that a scaler that does not respond runs an earlier release.
-const supportCheckAttempts = 4
-
 // CheckPause returns why a function cannot be paused, or "" if it can. It returns ErrNotLeading on a standby
 // scaler.
 func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
-	var scalers []string
-	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
-		refusal, scalers = t.pauseRefusal(function), t.scalerNames()
-	})
-	if err != nil || refusal != "" {
-		return refusal, err
-	}
-	return c.checkPauseSupport(ctx, scalers)
+	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) { refusal = t.pauseRefusal(function) })
+	return refusal, err
 }
 
 func (t *leaderTerm) pauseRefusal(name string) string {
@@ -64,57 +49,6 @@ func (t *leaderTerm) stopFrozenIfPaused(
 		IfRevision: current.Revision,
 	})
 	return time.Time{}
-}
-
-// scalerNames lists the running scalers. It normally takes them from their sessions with the queue service.
-// On Kubernetes they have none, so their pods are used.
-func (t *leaderTerm) scalerNames() []string {
-	if len(t.queueState.scalers) > 0 {
-		return t.queueState.scalers
-	}
-	var names []string
-	for name, alive := range t.Workloads.Snapshot().ComponentAlive {
-		if alive && strings.Contains(name, "scaler") {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// checkPauseSupport returns a reason to refuse the pause if an edge, queue node or scaler would ignore it.
-// Edges and queue nodes of earlier releases respond without SupportsPause, and scalers of those releases do
-// not respond at all.
-func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (refusal string, err error) {
-	upToDateScalers := map[string]bool{c.Name: true}
-	for range supportCheckAttempts {
-		// A TableAsk requests a digest of the function table from every program. Each digest says whether its
-		// sender supports pauses.
-		responses, err := c.Bus.RequestMany(ctx, wire.SubjectDigestRequest, &wire.TableAsk{Scaler: c.Name},
-			digestRequestTimeout)
-		if err != nil {
-			return "", fmt.Errorf("asking which programs support pauses: %w", err)
-		}
-		for _, response := range responses {
-			var digest wire.TableDigest
-			switch {
-			case proto.Unmarshal(response, &digest) != nil:
-			case !digest.GetSupportsPause():
-				return digest.GetSender() + " runs an earlier release and would ignore the pause; finish the upgrade first", nil
-			// In a response to TableAsk, Leader is the name of the responding scaler.
-			case digest.GetLeader() != "":
-				upToDateScalers[digest.GetLeader()] = true
-			}
-		}
-		if len(upToDateScalers) >= len(scalers) {
-			return "", nil
-		}
-	}
-	silentScalers := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool {
-		return upToDateScalers[name]
-	})
-	return strings.Join(silentScalers,
-		", ") + " does not respond, and may be a scaler of an earlier release that would wake it; " +
-		"finish the upgrade first, or try again if that scaler is restarting", nil
 }
 
 // keepAwakeStage returns the stage of an operator's request to keep every function awake, and when the stage

@@ -23,7 +23,6 @@ type queueState struct {
 	overrides     map[string]*decide.Override
 	liveEdges     []demand.Edge
 	edgeExpiredAt map[string]time.Time // edges whose session expired without a clean shutdown, by name
-	scalers       []string             // with a live session
 	keepAwake     *keepAwakeRequest    // nil if there is no request
 	handover      hold.Handover
 }
@@ -150,9 +149,6 @@ func newQueueState(snapshot queueSnapshot) queueState {
 	state.handover = hold.FindHandover(snapshot.response.GetOverrides())
 	for _, session := range snapshot.response.GetSessions() {
 		switch {
-		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() &&
-			session.GetEndedUnixMs() == 0:
-			state.scalers = append(state.scalers, session.GetName())
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:
 		case session.GetVanished():
 			state.edgeExpiredAt[session.GetName()] = toLocal(session.GetEndedUnixMs())

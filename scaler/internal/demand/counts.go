@@ -46,12 +46,6 @@ func (l *Loads) accumulate(edge *edgeLoad, current *functionLoad) {
 	}
 	previous := edge.functions[name]
 	switch {
-	case current.load.GetReadAtUs() == 0:
-		// Edges of the previous release report no counters, only their open calls, which are assumed to stay
-		// constant between reports.
-		if previous != nil {
-			counts.extrapolate(previous, current.measuredAt)
-		}
 	case previous != nil:
 		counts.SyncCalls.addDelta(previous.load.GetCalls(), current.load.GetCalls())
 		// The report's Work field holds the counters of async attempts and event deliveries.

@@ -53,19 +53,3 @@ func TestCountsSurviveLostReportsAndRestarts(t *testing.T) {
 		t.Errorf("a new edge counts from its beginning: %+v", got)
 	}
 }
-
-// An edge of the previous release reports only the number of open calls.
-func TestCountsFromPreviousRelease(t *testing.T) {
-	t.Parallel()
-	loads := demand.NewLoads()
-	for second, open := range []uint32{4, 6, 0} {
-		loads.Apply(startTime.Add(time.Duration(second)*time.Second), &wire.LoadReport{
-			Edge:      "old",
-			Sequence:  uint64(second + 1),
-			Functions: []*wire.FunctionLoad{{Function: "f", InFlight: open}},
-		})
-	}
-	if got := loads.Counts(startTime.Add(9*time.Second), "f").SyncCalls; got.BusyTime != 10*time.Second {
-		t.Errorf("4 calls for a second, then 6: %v", got.BusyTime)
-	}
-}

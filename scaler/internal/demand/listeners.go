@@ -11,8 +11,8 @@ import (
 // EdgeListeners is what one edge last reported about the ports of functions.
 type EdgeListeners struct {
 	EdgeStatus
-	// Report is nil if the edge listens on no such port, which includes every edge of an older release. That
-	// is certain only if HasFullReport is set. The report must not be modified.
+	// Report is nil if the edge listens on no such port. That is certain only if HasFullReport is set. The report
+	// must not be modified.
 	Report *wire.Listeners
 	// ReportedAt is when Report arrived.
 	ReportedAt time.Time

@@ -2,10 +2,9 @@
 // stop is a victim. It is published as draining, and is stopped once every live edge reports no open calls on
 // it. The package is pure: Step takes the current state and returns the next action.
 //
-// Edges report requests and standing connections apart. An older edge reports everything as requests, which errs on the
-// side of waiting. Edges return the async attempts that were assigned to a victim, and those are not counted. They
-// leave the connections of a replica that the orchestrator stops by itself, because the application may use its grace
-// period to end them properly.
+// Edges report requests and standing connections apart. Edges return the async attempts that were assigned to a
+// victim, and those are not counted. They leave the connections of a replica that the orchestrator stops by itself,
+// because the application may use its grace period to end them properly.
 //
 // No drain outlives its scaler: a new leader publishes every replica again, reads restarts and --timeout from the
 // previous function table, and drains again for them. For --watch, the supervisor drains by itself, because a developer

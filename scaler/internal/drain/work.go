@@ -114,7 +114,7 @@ func (d *Drain) blockingWork(v *victimState, in Input) (text string, isOpenCalls
 	return "", false
 }
 
-// describeOpenCalls begins with "N open on", by which the command line of earlier releases recognizes the text.
+// describeOpenCalls says how many calls an edge has open on a victim, and of which kinds.
 func describeOpenCalls(report Report, victim Victim, edge string) string {
 	var kinds []string
 	if report.requests() > 0 {

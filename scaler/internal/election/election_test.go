@@ -20,7 +20,6 @@ var errDown = errors.New("the queue is down")
 type fakeQueue struct {
 	mu         sync.Mutex
 	down       bool
-	oldRelease bool // heartbeat responses lack LockTaken
 	hasNoCalls bool // heartbeats say that no function has calls
 	logIndex   uint64
 	sessions   map[uint64]*session
@@ -115,7 +114,7 @@ func (q *fakeQueue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wir
 	return &wire.HeartbeatResponse{
 		Code:      wire.Code_CODE_OK,
 		NoDemand:  q.hasNoCalls,
-		LockTaken: !q.oldRelease && q.lockHolder != 0 && q.lockHolder != r.GetSession(),
+		LockTaken: q.lockHolder != 0 && q.lockHolder != r.GetSession(),
 	}, nil
 }
 
@@ -215,17 +214,15 @@ func startWithLockNotices(t *testing.T, q election.Queue, name string, connected
 func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 	t.Parallel()
 	for caseName, tc := range map[string]struct {
-		busConnected, noticeSent, oldQueueRelease bool
-		maxDelay                                  time.Duration
+		busConnected, noticeSent bool
+		maxDelay                 time.Duration
 	}{
-		"with a notice":      {true, true, false, 0},
-		"without the bus":    {false, false, false, 500 * time.Millisecond},
-		"with a lost notice": {true, false, false, time.Second},
-		"with a lost notice and a queue of an earlier release": {true, false, true, time.Second},
+		"with a notice":      {true, true, 0},
+		"without the bus":    {false, false, 500 * time.Millisecond},
+		"with a lost notice": {true, false, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := newFakeQueue()
-			q.oldRelease = tc.oldQueueRelease
 			a := startCandidate(t, q, "scaler-0", "1")
 			advance(time.Second)
 			b, lockNotice := startWithLockNotices(t, q, "scaler-1", tc.busConnected)

@@ -31,7 +31,7 @@ func (c *Controller) settleClaims(ctx context.Context, pending []orchestrator.Jo
 		return nil
 	}
 	for _, j := range pending {
-		// A scaler of an older release ignores claims, so runs may be stored under the qualified name too.
+		// Stored runs may be under the qualified name too, where a rename would strand them.
 		hasWork, err := c.HasStoredWork(ctx, j.ClaimedName, j.Name)
 		if err == nil {
 			err = keeper.SettleClaim(ctx, job.FunctionKeyPrefix+j.Name, !hasWork)

@@ -39,7 +39,7 @@ func (t *leaderTerm) executePlan(
 		t.imageBackoffs[image] = t.imageBackoffs[image].AfterFailure(input.Now, observed.Detail)
 		t.Log.Warn("image unavailable; the run is requeued", "run", run.Name, "image", image, "reason", observed.Detail)
 		report := newRunReport(queueRecords[run.Name], observed, wire.JobRunState_JOB_RUN_STATE_QUEUED)
-		report.BegunUnixMs = 0 // it has not started, whatever an older scaler has reported
+		report.BegunUnixMs = 0 // it has not started, whatever time its stored record has
 		addReport(report)
 		plan.ToRemove = append(plan.ToRemove, run.Name)
 	}

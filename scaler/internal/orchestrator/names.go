@@ -18,5 +18,5 @@ type VanishedFunction struct {
 	Name   string
 	Alias  string
 	Note   string // tells users how to bring it back
-	Remedy string // the end of Note; empty if the agent runs an older release
+	Remedy string // the end of Note
 }

@@ -63,7 +63,7 @@ type Sink interface {
 // precondition, the empty Revision matches any version.
 type Revision string
 
-// AnnotationFrozen is how the Docker agent reports Workload.HasFrozenReplica. Scalers of earlier releases ignore it.
+// AnnotationFrozen is how the Docker agent reports Workload.HasFrozenReplica.
 const AnnotationFrozen = "slimfaas.io/frozen"
 
 // Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.

@@ -101,7 +101,7 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		SharedAddress: r.HasSharedAddress,
 		Identity:      BuildIdentity(r.Identity),
 	}
-	if r.NotReadyReason != "" { // without a code, readers would take it for the text of an older scaler
+	if r.NotReadyReason != "" { // a detail always has a cause, so that no reader has to interpret its text
 		replica.Cause = string(cmp.Or(r.Cause, function.CauseOther))
 		replica.CrashCount = uint32(r.CrashCount)
 	}

@@ -263,22 +263,3 @@ func TestUsageCoversReadyReplicasAndOwnPrograms(t *testing.T) {
 		t.Errorf("each replica of pair holds 100 MB: %+v", usage)
 	}
 }
-
-func TestUsageIsEmptyForOlderAgent(t *testing.T) {
-	t.Parallel()
-	socket := filepath.Join(t.TempDir(), "old.sock")
-	listener, err := net.Listen("unix", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := &http.Server{Handler: http.NotFoundHandler(), ReadHeaderTimeout: testkit.Deadline}
-	var wg sync.WaitGroup
-	wg.Go(func() { _ = server.Serve(listener) })
-	t.Cleanup(func() { _ = server.Close(); wg.Wait() })
-	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.PerReplica) > 0 {
-		t.Errorf("Usage() of an older agent = %+v, %v, want no usage and no error", usage, err)
-	}
-	if _, err := newDriver(t, socket, "").CPUTime(t.Context(), "f", "1"); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("CPUTime: got %v, want ErrUnsupported", err)
-	}
-}

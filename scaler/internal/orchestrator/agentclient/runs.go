@@ -137,9 +137,6 @@ func (d *Driver) copyOutput(
 	if err := responseError(response, "read the output of "+runOrFunction); err != nil {
 		return err
 	}
-	if options.NeedsTimes() && response.Header.Get(logquery.HeaderTimesApplied) == "" {
-		return logquery.OutdatedError("the Docker agent or local supervisor")
-	}
 	logquery.ReportRunStarts(w, logquery.RunStartsFromHeader(response.Header))
 	if _, err := io.Copy(w, response.Body); err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)

@@ -19,8 +19,7 @@ const maxUsageBytes = 4 << 20
 var _ orchestrator.Meter = (*Driver)(nil)
 
 // Usage implements orchestrator.Meter. It asks the agent, the process that runs the replicas, for their
-// memory and CPU usage. An agent of an earlier release lacks the route, which yields an empty Usage and no
-// error.
+// memory and CPU usage.
 func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -33,9 +32,6 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 		return usage, fmt.Errorf("get replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
 	defer response.Body.Close()
-	if response.StatusCode == http.StatusNotFound {
-		return usage, nil
-	}
 	if response.StatusCode != http.StatusOK {
 		return usage, fmt.Errorf("get replica usage: %w: status %d", orchestrator.ErrRefused, response.StatusCode)
 	}
@@ -64,7 +60,7 @@ func resourcesFromWire(wireUsage wire.LocalResources) orchestrator.Resources {
 
 var _ orchestrator.CPUMeter = (*Driver)(nil)
 
-// CPUTime implements orchestrator.CPUMeter. An agent of an earlier release does not support it.
+// CPUTime implements orchestrator.CPUMeter.
 func (d *Driver) CPUTime(ctx context.Context, function, incarnationID string) (orchestrator.CPUTime, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -78,7 +74,7 @@ func (d *Driver) CPUTime(ctx context.Context, function, incarnationID string) (o
 		return orchestrator.CPUTime{}, orchestrator.ErrUnreachable
 	}
 	defer response.Body.Close()
-	if response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusNotImplemented {
+	if response.StatusCode == http.StatusNotImplemented {
 		return orchestrator.CPUTime{}, errors.ErrUnsupported
 	}
 	var reading wire.LocalCPUTime

@@ -87,7 +87,7 @@ func stuckContainer(pod *corev1.Pod) *corev1.ContainerStatus {
 	return nil
 }
 
-// stuckReason describes the pod's stuckContainer, or returns "". Older edges look for "CrashLoopBackOff" in it.
+// stuckReason describes the pod's stuckContainer, or returns "".
 func stuckReason(pod *corev1.Pod) string {
 	status := stuckContainer(pod)
 	if status == nil {
