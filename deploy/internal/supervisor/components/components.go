@@ -103,8 +103,6 @@ func (s *Set) ForwardPorts(ctx context.Context, wg *sync.WaitGroup) {
 	} else if forwarder != nil {
 		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
 	}
-	// Users still have the internal ports of an earlier release in bookmarks and scripts.
-	s.forwardLegacyPorts(ctx, wg)
 }
 
 // Start starts all components and keeps them running. It calls abortStart if one keeps failing before the stack is

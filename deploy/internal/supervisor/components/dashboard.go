@@ -2,10 +2,7 @@ package components
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"net"
-	"sync"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
@@ -46,24 +43,4 @@ func (s *Set) reportDashboardPortFallback() []string {
 	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
 	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
 	return []string{fmt.Sprintf("the dashboard is on port %d, because %s is using port %d", actual, holder, preferred)}
-}
-
-// forwardLegacyPorts forwards each edge's legacy dashboard port to its current one, until ctx is done. A
-// legacy port is the arbitrary port that an earlier release, which had no preferred ports, chose. Users have
-// it in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same callers can reach
-// them.
-func (s *Set) forwardLegacyPorts(ctx context.Context, wg *sync.WaitGroup) {
-	for i := range s.plan.cluster.Edges {
-		port := s.plan.ports[edgeName(i)][ports.LegacyPurpose("internal")]
-		if port == 0 {
-			continue
-		}
-		listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
-		if err != nil {
-			s.opts.Log.Warn("cannot forward the dashboard's legacy port", "err", err)
-			continue
-		}
-		forwarder := &portForwarder{listener: listener, target: s.plan.address(edgeName(i), "internal")}
-		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
-	}
 }

@@ -91,9 +91,6 @@ func (b *Block) AssignPorts(path string, requests []Request, avoid func(port int
 	}
 	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portLocks.tryClaim(port) }
 	assignPreferredPorts(requests, assignedPorts, tryClaim, assign)
-	// A legacy port is the one that a listener had under an earlier release, which had no preferred ports. It
-	// stays reserved, so that connections to it can be forwarded to the new port.
-	keepLegacyPorts(requests, assignedPorts, previousPorts, tryClaim, assign)
 	var unassigned []Request
 	for _, req := range requests {
 		if assignedPorts[req.Process][req.Purpose] > 0 {

@@ -36,9 +36,6 @@ func TestAssignPortsUsesPreferredOrNextFreePort(t *testing.T) {
 		if got := assigned["b"]["page"]; got != portB {
 			t.Errorf("%s: port of b = %d, want %d", situation, got, portB)
 		}
-		if got := assigned["a"][LegacyPurpose("page")]; got != 0 {
-			t.Errorf("%s: legacy port of a = %d, want none", situation, got)
-		}
 	}
 	other, err := net.Listen("tcp", "127.0.0.1:19631")
 	if err != nil {
@@ -68,10 +65,7 @@ func TestStacksThatStartTogetherDoNotShareAnEntryPort(t *testing.T) {
 	}
 }
 
-// A legacy port is the arbitrary port that a listener had before it had a preferred one. It stays assigned,
-// under the key LegacyPurpose(purpose), so that the supervisor can forward connections from it to the new
-// port.
-func TestAssignPortsKeepsLegacyPortBesidePreferred(t *testing.T) {
+func TestAssignPortsKeepsPreviousPortIfPreferredIsUnusable(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
@@ -80,9 +74,6 @@ func TestAssignPortsKeepsLegacyPortBesidePreferred(t *testing.T) {
 		assigned := assignDashboardPorts(t, block, path, 19731, 65536) // b prefers an invalid port, so it keeps its old one
 		if got := assigned["a"]["page"]; got != 19731 {
 			t.Errorf("port of a = %d, want the preferred 19731", got)
-		}
-		if got, want := assigned["a"][LegacyPurpose("page")], old["a"]["page"]; got != want {
-			t.Errorf("legacy port of a = %d, want its old port %d", got, want)
 		}
 		if got, want := assigned["b"]["page"], old["b"]["page"]; got != want {
 			t.Errorf("port of b = %d, want its old port %d", got, want)
