@@ -140,7 +140,7 @@ func (l podLogs) listPods(ctx context.Context, name string) ([]pod, error) {
 	if err := l.edge.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &explanation); err != nil {
 		return nil, err
 	}
-	// An older edge does not tell the namespace, which then is the end of NAME.NAMESPACE, or our own.
+	// If the edge does not tell the namespace, it is the end of NAME.NAMESPACE, or our own.
 	namespace := explanation.Namespace
 	workload := status.Name
 	if i := strings.LastIndexByte(workload, '.'); i >= 0 && (namespace == "" || namespace == workload[i+1:]) {

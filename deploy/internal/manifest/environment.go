@@ -42,8 +42,7 @@ func (j Job) LoadEnvironment(inheritedEnv []string) (env map[string]string, warn
 
 // reloadEnvironment reads an env file again and applies overrides, the values of `environment:`, on top. If
 // file is empty, it returns a copy of envAtManifestRead. That happens when there is no env file that can be
-// read again, or when the manifest came as JSON from an earlier release of `slimfaas up`, which omits the
-// path.
+// read again.
 func reloadEnvironment(
 	envAtManifestRead map[string]string, file string, overrides map[string]string, inheritedEnv []string,
 ) (map[string]string, []string) {

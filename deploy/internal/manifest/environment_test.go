@@ -54,9 +54,9 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	file := filepath.Join(dir, ".env")
 	writeFile(t, file, "TOKEN=old\nREMOVED=1\nOWN=file\n")
 	p, _ := readAsSupervisor(t, dir)
-	// Environment is a snapshot from when the manifest was read. Older supervisors use only that.
+	// Environment is a snapshot from when the manifest was read.
 	if got := p.Functions[0].Environment; !maps.Equal(got, Variables{"TOKEN": "old", "REMOVED": "1", "OWN": "manifest"}) {
-		t.Errorf("a supervisor of an earlier release would get %q", got)
+		t.Errorf("Environment = %q, want the values from when the manifest was read", got)
 	}
 
 	writeFile(t, file, "TOKEN=new\nOWN=file\nhunter2\nALL=${TOKEN},${OWN},${HOME}\n")
@@ -85,8 +85,7 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	}
 }
 
-// An older `slimfaas up` sends no EnvironmentFile, so LoadEnvironment returns Environment as it is.
-func TestLoadEnvironmentOfEarlierRelease(t *testing.T) {
+func TestLoadEnvironmentWithoutFileReturnsEnvironment(t *testing.T) {
 	t.Parallel()
 	p, err := DecodeParts([]byte(`{"Functions":[{"Name":"api","Command":["x"],"Environment":{"A":"1"}}]}`), nil)
 	if err != nil {

@@ -20,9 +20,10 @@ type Session struct {
 	ProjectDir string `json:"folder"`        // the directory of the manifest or the application
 	WorkingDir string `json:"workingDir"`    // where `up` was run; -f can make it differ from ProjectDir
 	LogFile    string `json:"log,omitempty"` // where a detached session writes its output
-	// Args are its flags, as for a background process. A release that cannot reload does not record them.
+	// Args are its flags, as for a background process.
 	Args []string `json:"args,omitempty"`
-	// Name is the manifest's name, and StateDir that of its stack. Earlier releases record neither.
+	// Name is the manifest's name, and StateDir that of its stack. A record that an earlier release has left on disk
+	// may lack both.
 	Name     string `json:"name,omitempty"`
 	StateDir string `json:"stateDir,omitempty"`
 }

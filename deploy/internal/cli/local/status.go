@@ -84,8 +84,8 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 	}
 }
 
-// usedStateDirs returns the state directory of each session of the project in dir. It is "" for a session of a release
-// that does not record it.
+// usedStateDirs returns the state directory of each session of the project in dir. It is "" for a session whose
+// stored record lacks it.
 func usedStateDirs(dir string, sessions []statedir.Session) (stateDirs []string) {
 	for _, session := range sessions {
 		if session.ProjectDir == statedir.CanonicalPath(dir) {

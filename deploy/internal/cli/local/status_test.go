@@ -46,7 +46,7 @@ func TestDedicatedStackIsAbandonedOnlyAfterItsProjectHasLeft(t *testing.T) {
 	}{
 		"the project is starting":             {usedDirs: []string{"/own"}},
 		"the project is running":              {usedDirs: []string{"/own"}, functionCount: 1},
-		"an earlier release runs the project": {usedDirs: []string{""}},
+		"the session records no directory":    {usedDirs: []string{""}},
 		"the project runs in both stacks":     {usedDirs: []string{"/shared", "/own"}, functionCount: 1},
 		"the functions outlive their session": {functionCount: 1},
 		"the project was refused":             {want: true},

@@ -1,7 +1,6 @@
 package up
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,7 +13,7 @@ func (s *session) describeCollisions() []string {
 	if len(lines)+len(s.describeRenames("function", s.joinResult.Names)) == 0 {
 		return nil
 	}
-	if s.location.isShared && s.joinResult.ProjectURL != "" { // an old supervisor translates no names
+	if s.location.isShared && s.joinResult.ProjectURL != "" {
 		lines = append(lines, "the declared names mean this project's own in commands that run here, and in calls "+
 			"through its SLIMFAAS_URL, "+s.joinResult.ProjectURL)
 	}
@@ -28,14 +27,9 @@ func (s *session) describeCollisions() []string {
 func (s *session) describeRenames(kind string, assignedNames map[string]string) (lines []string) {
 	for _, declared := range slices.Sorted(maps.Keys(assignedNames)) {
 		if assigned := assignedNames[declared]; assigned != declared {
-			reason := s.renameReason(kind + "/" + declared)
+			reason := s.joinResult.Renamed[kind+"/"+declared]
 			lines = append(lines, fmt.Sprintf("%s %s runs as %s: %s", kind, declared, assigned, reason))
 		}
 	}
 	return lines
-}
-
-// renameReason returns an entry of wire.LocalJoined.Renamed. A supervisor of an earlier release may not have sent it.
-func (s *session) renameReason(key string) string {
-	return cmp.Or(s.joinResult.Renamed[key], "another directory uses that name")
 }

@@ -1,11 +1,8 @@
 package up
 
 import (
-	"context"
-	"maps"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -36,29 +33,6 @@ func (o *options) applyPortFlag(m *manifest.Manifest) error {
 	}
 	if err := f.CheckEdgePorts(); err != nil {
 		return program.UsageErrorf("%w", err)
-	}
-	return nil
-}
-
-// checkPortsForOlderStack fails if a port that the functions declare is taken, and the running supervisor is of a
-// release that would only warn of that.
-func (s *session) checkPortsForOlderStack(ctx context.Context, functions []manifest.Function) error {
-	if status, err := s.client.Status(ctx); err != nil || status.ChecksPorts {
-		return nil // the next request reports the error
-	}
-	ownURLs := slices.Concat(slices.Collect(maps.Values(s.joinResult.PortURLs))...)
-	for _, f := range functions {
-		for _, port := range f.Spec.Listen {
-			isOwn := slices.ContainsFunc(ownURLs, func(url string) bool {
-				return strings.HasSuffix(url, ":"+strconv.Itoa(port.Port))
-			})
-			if isOwn || port.Port == s.port { // every release checks --port
-				continue
-			}
-			if err := awaitFreePort(ctx, f.Name, port); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }

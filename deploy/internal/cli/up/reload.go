@@ -60,9 +60,6 @@ func (s *session) reloadAndReport(ctx context.Context) wire.LocalJoined {
 // reload applies the current manifest, and returns the lines that describe the changes.
 func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	app, err := s.loadEditedApplication()
-	if err == nil {
-		err = s.checkPortsForOlderStack(ctx, app.manifest.Functions)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
@@ -76,9 +73,7 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 	}
 	knownCollisions := s.describeCollisions()
 	s.app = app
-	if s.joinResult.ReloadsJobs {
-		s.joinResult.Jobs = result.Jobs
-	}
+	s.joinResult.Jobs = result.Jobs
 	s.joinResult.ProjectURL = result.ProjectURL
 	s.logFollower.rewind(result.RemovedLogs)
 	s.joinResult.Names = result.Names
@@ -113,9 +108,6 @@ func (s *session) reload(ctx context.Context) (lines []string, err error) {
 
 // loadEditedApplication reads the application again. It fails unless a reload can apply all of the edit.
 func (s *session) loadEditedApplication() (*application, error) {
-	if s.joinResult.Session == "" {
-		return nil, errors.New("the running stack is of an earlier release, and cannot reload. " + replaceStackAdvice)
-	}
 	if len(s.app.definitionFiles) == 0 {
 		return nil, errors.New("the application was started with a command instead of a manifest: " + restartAdvice)
 	}
@@ -139,14 +131,10 @@ func (s *session) loadEditedApplication() (*application, error) {
 		return nil, manifest.InvalidError(newErrors)
 	}
 	keys := app.manifest.ChangedKeys(s.app.manifest)
-	reloadable := "functions while the stack is of an earlier release"
-	if s.joinResult.ReloadsJobs {
-		reloadable = "functions and jobs"
-		keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, "jobs.") })
-	}
+	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, "jobs.") })
 	if len(keys) > 0 {
-		return nil, fmt.Errorf("a reload applies only to %s. To apply the change of %s, %s",
-			reloadable, strings.Join(keys, ", "), restartAdvice)
+		return nil, fmt.Errorf("a reload applies only to functions and jobs. To apply the change of %s, %s",
+			strings.Join(keys, ", "), restartAdvice)
 	}
 	return app, nil
 }

@@ -71,8 +71,6 @@ func (o *options) findSession(sessions sessionRegistry, dir string) (pid int, er
 	case len(running) > 1:
 		return 0, program.UsageErrorf("`slimfaas up` runs %d times in this directory: select one by repeating its "+
 			"-f or --name", len(running))
-	case running[0].Args == nil:
-		return 0, errors.New("the running `slimfaas up` is of an earlier release, and cannot reload: " + restartAdvice)
 	}
 	return running[0].pid, nil
 }

@@ -77,9 +77,6 @@ func (s *session) run(ctx context.Context) error {
 			}
 			return err
 		}
-		if err := s.checkPortsForOlderStack(ctx, s.app.manifest.Functions); err != nil {
-			return err
-		}
 		joinStartedAt := time.Now()
 		err = s.join(ctx)
 		var rejection *localapi.JoinRejectedError
@@ -171,7 +168,7 @@ func (s *session) printSummary() {
 	for _, line := range s.describeCollisions() {
 		s.printer.printf("%s", line)
 	}
-	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
+	s.printer.printf("dashboard: %s", s.joinResult.Dashboard)
 	s.sizeOutputPrefix()
 	s.onReady()
 }
@@ -180,7 +177,7 @@ func (s *session) printSummary() {
 func (s *session) describeFunction(f manifest.Function) (lines []string) {
 	name := s.assignedName(f.Name)
 	if name != f.Name {
-		lines = append(lines, fmt.Sprintf("%s runs as %s: %s", f.Name, name, s.renameReason(f.Name)))
+		lines = append(lines, fmt.Sprintf("%s runs as %s: %s", f.Name, name, s.joinResult.Renamed[f.Name]))
 	}
 	origin := s.app.commandOrigins[f.Name]
 	summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)

@@ -9,9 +9,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-
-	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 var errUnsupportedOS = errors.New("`slimfaas up` runs only on Linux and macOS; " +
@@ -41,7 +38,3 @@ func acquirePOSIXLock(*os.File) error { return errUnsupportedOS }
 func findLockHolder(*os.File) (pid int, isHeld bool) { return 0, false }
 
 func resumeProcess(int) {}
-
-func awaitFreePort(context.Context, string, function.ListenPort) error { return errUnsupportedOS }
-
-func olderStackWarnings(wire.LocalJoined, []string) []string { return nil }

@@ -15,10 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/projects"
 	"github.com/slimfaas/slimfaas/shared/cli"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // NewSuperviseCommand returns the hidden command that `slimfaas up` starts in the background to run a stack:
@@ -68,15 +65,4 @@ func withAbsoluteFileVars(environ []string) []string {
 		}
 	}
 	return out
-}
-
-// awaitFreePort is a variable because package supervisor does not compile on other systems.
-var awaitFreePort = projects.AwaitFreePort
-
-// olderStackWarnings returns the warnings that a supervisor of an earlier release does not send.
-func olderStackWarnings(joined wire.LocalJoined, environ []string) []string {
-	if joined.Version != "" {
-		return nil
-	}
-	return components.DescribeOlderStack(joined.URL, environ)
 }

@@ -17,13 +17,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-const replaceStackAdvice = "To replace it, stop every `slimfaas up`, then start them again"
-
 // findWarnings returns the warnings about the stack and the machine that the supervisor does not send.
 func (s *session) findWarnings(ctx context.Context) []string {
 	return slices.Concat(
 		versionWarnings(obs.Version, s.joinResult.Version),
-		olderStackWarnings(s.joinResult, s.environ),
 		proxyWarnings(cmp.Or(s.joinResult.ProjectURL, s.joinResult.URL), s.environ, s.app.manifest),
 		s.sharedPortWarnings(ctx),
 	)
@@ -36,18 +33,14 @@ func (s *session) takeUnprintedNotes(notes []string) []string {
 	return notes
 }
 
-// versionWarnings returns a warning if the stack has another version than this command. A stack of an earlier release
-// may report none.
+// versionWarnings returns a warning if the stack has another version than this command.
 func versionWarnings(commandVersion, stackVersion string) []string {
 	if stackVersion == commandVersion {
 		return nil
 	}
-	release := "an earlier release"
-	if stackVersion != "" {
-		release = "another version, " + stackVersion
-	}
-	return []string{fmt.Sprintf("warning: this command is version %s, but it joined a stack of %s, which keeps that "+
-		"version's behavior and faults. %s", commandVersion, release, replaceStackAdvice)}
+	return []string{fmt.Sprintf("warning: this command is version %s, but it joined a stack of another version, %s, "+
+		"which keeps that version's behavior and faults. To replace it, stop every `slimfaas up`, then start them again",
+		commandVersion, stackVersion)}
 }
 
 // proxyWarnings returns one warning if any program of the project would send its calls to stackURL through a proxy.

@@ -12,7 +12,7 @@ import (
 
 func TestVersionWarnings(t *testing.T) {
 	t.Parallel()
-	for stackVersion, want := range map[string]string{"v2": "", "v1": "another version, v1", "": "an earlier release"} {
+	for stackVersion, want := range map[string]string{"v2": "", "v1": "another version, v1"} {
 		got := strings.Join(versionWarnings("v2", stackVersion), "\n")
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("versionWarnings(v2, %q) = %q, want %q", stackVersion, got, want)

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,7 +14,6 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -160,32 +157,12 @@ func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) 
 
 // requestRestart asks the supervisor to restart a function or a process.
 func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart) error {
-	if s.joinResult.Dashboard == "" { // a supervisor without the restart route does not send this either
-		return s.restartThroughEdge(ctx, request)
-	}
 	// Despite its name, PostScaleRequest also sends restart requests.
 	_, result, err := s.client.PostScaleRequest(ctx, wire.LocalPathRestart, request)
 	if err == nil && result.Error != "" {
 		return errors.New(result.Error)
 	}
 	return err
-}
-
-// restartThroughEdge restarts a function through the administrative API of the edge (the reverse proxy),
-// because a supervisor of an earlier release has no restart endpoint.
-func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRestart) error {
-	if request.Function == "" {
-		return errors.New("the running stack is from an earlier release")
-	}
-	_, apiKey := cli.EdgeFromEnv(s.environ)
-	// nil: no callback to run on Close
-	edge, err := cli.NewEdge(s.joinResult.URL, apiKey, nil)
-	if err != nil {
-		return err
-	}
-	defer edge.Close()
-	// The nil arguments mean that there is no request body and no response to decode.
-	return edge.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(request.Function), nil, nil)
 }
 
 // reportManifestEdits tells the user how to apply an edit of the files that describe the application, until ctx ends.

@@ -63,10 +63,6 @@ func describeShortage(disks []nodeDisk) (message string, cannotStart bool) {
 	if cannotStart {
 		effect = "cannot start"
 	}
-	if fullest.shortfallBytes == 0 { // a node of an earlier release reports no sizes
-		return fmt.Sprintf("the disk that holds %s is nearly full, so SlimFaas %s. Free space on that disk",
-			fullest.dir, effect), cannotStart
-	}
 	return fmt.Sprintf("the disk that holds %s has only %s free, so SlimFaas %s. Free at least %s more on that disk",
 		fullest.dir, formatSpace(fullest.freeBytes), effect, formatSpace(fullest.shortfallBytes)), cannotStart
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 )
 
@@ -36,44 +35,9 @@ func (p launchPlan) describeNetworkAccess() []string {
 	if p.isLoopbackOnly() {
 		return nil
 	}
-	return []string{describeOpenAddress(p.publicAddress(0))}
-}
-
-func describeOpenAddress(address string) string {
-	return fmt.Sprintf("warning: anyone on the network can call this project's public functions, because "+
+	return []string{fmt.Sprintf("warning: anyone on the network can call this project's public functions, because "+
 		"SlimFaas was started with %s and listens on %s. To close it, stop every `slimfaas up`, then start them "+
-		"without that variable", publicAddressEnvVar, address)
-}
-
-// DescribeOlderStack returns what a client can find out itself about the network access and the ignored settings of a
-// running stack that reports neither. environ is the client's environment.
-func DescribeOlderStack(entryURL string, environ []string) (warnings []string) {
-	sockets, _ := ports.ListListeners() // after an error, no address is known
-	for _, socket := range sockets {
-		port := strconv.Itoa(socket.Port)
-		if strings.HasSuffix(entryURL, ":"+port) && !socket.IP.Unmap().IsLoopback() {
-			warnings = append(warnings, describeOpenAddress(net.JoinHostPort(socket.IP.String(), port)))
-			break
-		}
-	}
-	var ignored []string
-	for name, value := range manifest.NewVariables(environ) {
-		isForStack := name == tlsEnvVar || (programOfSetting(name) != "" && !slices.Contains(perProjectSettings, name))
-		if isForStack && value != "" {
-			ignored = append(ignored, name)
-		}
-	}
-	if len(ignored) > 0 {
-		slices.Sort(ignored)
-		warnings = append(warnings, describeFirstShellWins(ignored))
-	}
-	return warnings
-}
-
-func describeFirstShellWins(ignored []string) string {
-	return fmt.Sprintf("warning: SlimFaas itself ignores this shell's %s, because it was already running. "+
-		"To change its settings, stop every `slimfaas up` and start this one first, or use --isolated",
-		strings.Join(ignored, ", "))
+		"without that variable", publicAddressEnvVar, p.publicAddress(0))}
 }
 
 // describeIgnoredSettings returns warnings that name the settings in a client's environment with which the stack does
@@ -108,7 +72,9 @@ func (p launchPlan) describeIgnoredSettings(environ []string, isSetting func(pro
 	}
 	var warnings []string
 	if len(fromFirstShell) > 0 {
-		warnings = append(warnings, describeFirstShellWins(fromFirstShell))
+		warnings = append(warnings, fmt.Sprintf("warning: SlimFaas itself ignores this shell's %s, because it was "+
+			"already running. To change its settings, stop every `slimfaas up` and start this one first, or use --isolated",
+			strings.Join(fromFirstShell, ", ")))
 	}
 	if len(overridden) > 0 {
 		warnings = append(warnings, fmt.Sprintf("warning: SlimFaas ignores this shell's %s, because `slimfaas up` "+
@@ -172,8 +138,6 @@ func (s *Set) loadSettingNames(program string) []string {
 	}
 	if list, ok := s.runSubcommand(program, "setting-names"); ok {
 		s.settingNames[program] = strings.Fields(list)
-	} else if doc, ok := s.runSubcommand(program, "config-doc"); ok {
-		s.settingNames[program] = legacySettingNames(doc)
 	}
 	return s.settingNames[program]
 }

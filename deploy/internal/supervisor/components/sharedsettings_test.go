@@ -1,8 +1,6 @@
 package components
 
 import (
-	"fmt"
-	"net"
 	"regexp"
 	"strings"
 	"testing"
@@ -55,26 +53,6 @@ func TestDescribeIgnoredSettings(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("a stack with %q tells a client with %q that it ignores %q, want %q", c.stack, c.client, got, c.want)
-		}
-	}
-}
-
-func TestDescribeOlderStack(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ address, environ, want string }{
-		{"127.0.0.1:0", "EDGE_OWN_HOSTS=x;EDGE_DRAIN=;HOME=/", `^$`},
-		{":0", "", `^warning: anyone on the network [^\n]*$`},
-		{"127.0.0.1:0", "LOG_LEVEL=x;EDGE_PUBLIC_ADDRESS=:0", `ignores this shell's EDGE_PUBLIC_ADDRESS, because`},
-	} {
-		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", c.address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		entryURL := fmt.Sprint("http://127.0.0.1:", listener.Addr().(*net.TCPAddr).Port)
-		got := strings.Join(DescribeOlderStack(entryURL, strings.Split(c.environ, ";")), "\n")
-		listener.Close()
-		if !regexp.MustCompile(c.want).MatchString(got) {
-			t.Errorf("DescribeOlderStack() on %s with %q = %q, want %q", c.address, c.environ, got, c.want)
 		}
 	}
 }

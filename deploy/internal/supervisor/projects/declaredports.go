@@ -122,20 +122,6 @@ func (t *portTable) checkDeclaredPorts(
 	return nil
 }
 
-// AwaitFreePort fails if a port that the named function declares leads somewhere else. It is for the clients of a
-// supervisor that does not check that itself.
-func AwaitFreePort(ctx context.Context, name string, port function.ListenPort) error {
-	for start := time.Now(); ; {
-		sockets, _ := ports.ListListeners() // after an error, the supervisor's warning remains
-		if _, isListening := ports.FindListenerOnPort(port.Port, sockets); !isListening || ports.LeadsNowhere(port.Port) {
-			return nil
-		}
-		if time.Since(start) > components.UnpublishTimeout || !notify.Sleep(ctx, 4*pollInterval) {
-			return &takenPortError{port: port, function: name, holder: describePortHolder(ctx, port.Port, "")}
-		}
-	}
-}
-
 // describePortHolder names what has a port. It does not look among the functions of the stack in ownStateDir.
 func describePortHolder(ctx context.Context, port int, ownStateDir string) string {
 	sockets, _ := ports.ListListeners() // after an error, the holder is unknown

@@ -167,8 +167,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	}
 }
 
-// timeoutReason explains why SlimFaas stopped a process that was not ready for too long. Older edges recognize
-// the prefix "start timed out".
+// timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
 func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
 	reason := fmt.Sprintf("start timed out: not ready for %v", typed.FormatDuration(timeout))
 	if wasReady {
