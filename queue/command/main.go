@@ -43,15 +43,13 @@ Run it with the node's settings (docs/operations/queue-recovery.md).
 // which costs 1% of its CPU time.
 const memProfileRate = 8 << 20
 
-// queueProgram describes the program to the shared command-line runner. The Surface function lists the
-// program's public interfaces, such as routes and metrics, so that incompatible changes can be detected. Log
-// and Admin select the log settings and the address of the admin listener.
+// queueProgram describes the program to the shared command-line runner.
 var queueProgram = program.Program[Config]{
 	Name:     "queue",
 	Usage:    usage + operate.Usage(),
 	Run:      runNode,
 	Commands: subcommands(),
-	Surface:  publicInterface,
+	Surface:  listSurface,
 	Log:      func(c *Config) *settings.Log { return &c.Log },
 	Admin:    func(c *Config) string { return c.Listen.AdminAddress },
 }

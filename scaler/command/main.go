@@ -49,7 +49,7 @@ func newProgram() program.Program[config] {
 		Name:     "scaler",
 		Usage:    fmt.Sprintf(usageFormat, list.String()),
 		Run:      run,
-		Surface:  app.DescribePublicAPI,
+		Surface:  app.ListSurface,
 		Commands: commands,
 		Log:      func(c *config) *settings.Log { return &c.Log },
 		Admin:    func(c *config) string { return c.Listen.AdminAddress },

@@ -44,12 +44,6 @@ type UnsupportedError string
 
 func (e UnsupportedError) Error() string { return string(e) }
 
-// OutdatedError returns the error for a component, such as "the edge", that ignored Since and Timestamps.
-func OutdatedError(component string) error {
-	return UnsupportedError(component + " runs an older version that does not support --since and --timestamps; " +
-		"upgrade it, or omit these options")
-}
-
 // ParseSince parses an RFC 3339 time, or a duration that counts back from now. It returns the zero time for "".
 func ParseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {

@@ -13,9 +13,7 @@ import (
 var descPattern = regexp.MustCompile(
 	`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
-// DescribeMetrics returns one line per metric of the collectors, with its label names. Tests compare these
-// lines with a checked-in list of the public API (its "surface"), to detect a metric or label that was
-// renamed or removed.
+// DescribeMetrics returns one line per metric of the collectors, with its label names.
 func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 	for _, c := range collectors {
 		descs := make(chan *prometheus.Desc)
@@ -25,7 +23,7 @@ func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 		}()
 		for desc := range descs {
 			match := descPattern.FindStringSubmatch(desc.String())
-			if match == nil { // the library's format has changed; list the raw text so that the comparison fails
+			if match == nil { // the library's format has changed; with the raw text, generating the page fails
 				lines = append(lines, "metric "+desc.String())
 				continue
 			}

@@ -42,8 +42,8 @@ type Program[C any] struct {
 	Run func(ctx context.Context, cfg *C, log *slog.Logger) error
 	// Commands holds additional subcommands by name. args are the arguments after the name.
 	Commands map[string]func(ctx context.Context, args []string, t Terminal) error
-	// Surface, if set, lists the program's public interfaces (such as routes and metrics), one per line, so
-	// that incompatible changes can be detected. The hidden subcommand `surface` prints them.
+	// Surface, if set, lists the program's routes and metrics, one per line. The generators of the reference pages read
+	// them from the hidden command `surface`.
 	Surface func() []string
 }
 

@@ -6,9 +6,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 )
 
-// Surface describes the edge's public HTTP API: one line for each implemented route and method, with who may
-// call it, and one for each endpoint label in the metrics. Package surface compares this list between
-// releases to detect incompatible changes.
+// Surface returns one line for each implemented route and method, with who may call it. The OpenAPI document is
+// generated from these lines.
 func Surface() (lines []string) {
 	for i := range patterns {
 		p := &patterns[i]

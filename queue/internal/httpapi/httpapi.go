@@ -12,10 +12,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/backlog"
@@ -24,9 +22,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/stats"
-	"github.com/slimfaas/slimfaas/shared/surface"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -67,52 +62,35 @@ type request struct {
 	responseHeader http.Header
 }
 
-// route is an entry of the route table, whose keys are a method and a path with {} for a function name.
-type route struct {
-	// handle returns the value to send as JSON. A *routeError is sent as a problem response. Any other error
-	// fails the RPC, so that the edge can try another node.
-	handle func(request, context.Context) (any, error)
-	// responseType is a zero value of the response's type, from which Surface lists the JSON fields. It is
-	// nil for a route that always fails, or that only edges use.
-	responseType any
-}
+// A handler returns the value to send as JSON. A *routeError is sent as a problem response. Any other error fails the
+// RPC, so that the edge can try another node.
+type handler func(request, context.Context) (any, error)
 
-var routes = map[string]route{
-	"GET /async-calls":              {request.listCalls, []callview.Line{}},
-	"DELETE /async-calls":           {request.cancelCalls, callview.CancelResult{}},
-	"POST /async-calls/retry":       {request.retryCalls, callview.RetryResult{}},
-	"GET /data":                     {request.summarizeData, data.Summary{}},
-	"GET /dead-letters":             {request.countDeadLetters, []callview.DeadLetterCount{}},
-	"GET /dead-letters/{}":          {request.listDeadLetters, []callview.Line{}},
-	"DELETE /dead-letters/{}":       {request.purgeDead, callview.PurgeResult{}},
-	"POST /dead-letters/{}":         {request.rejectPostWithoutRedrive, nil},
-	"POST /dead-letters/{}/redrive": {request.redriveDead, callview.RedriveResult{}},
-	"GET /history":                  {request.getHistory, stats.History{}},
-	"GET /history/{}":               {request.getHistory, stats.History{}},
-	"GET /hosts":                    {request.listHosts, []procstatus.ReservedHost{}},
-	"DELETE /hosts/{}":              {request.releaseHost, procstatus.ReservedHost{}},
-	"GET /savings":                  {request.getSavings, stats.Savings{}},
-	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
-	"GET /schedules/{}":             {request.listCallSchedules, nil},
-	"GET /workers":                  {request.listWorkerNames, []procstatus.WorkerName{}},
-	"DELETE /workers/{}":            {request.deleteWorkerNames, procstatus.DeletedWorkerNames{}},
+// routes has the handlers by method and path, with {} for a function name.
+var routes = map[string]handler{
+	"GET /async-calls":              request.listCalls,
+	"DELETE /async-calls":           request.cancelCalls,
+	"POST /async-calls/retry":       request.retryCalls,
+	"GET /data":                     request.summarizeData,
+	"GET /dead-letters":             request.countDeadLetters,
+	"GET /dead-letters/{}":          request.listDeadLetters,
+	"DELETE /dead-letters/{}":       request.purgeDead,
+	"POST /dead-letters/{}":         request.rejectPostWithoutRedrive,
+	"POST /dead-letters/{}/redrive": request.redriveDead,
+	"GET /history":                  request.getHistory,
+	"GET /history/{}":               request.getHistory,
+	"GET /hosts":                    request.listHosts,
+	"DELETE /hosts/{}":              request.releaseHost,
+	"GET /savings":                  request.getSavings,
+	"GET /savings/{}":               request.getSavings,
+	"GET /schedules/{}":             request.listCallSchedules,
+	"GET /workers":                  request.listWorkerNames,
+	"DELETE /workers/{}":            request.deleteWorkerNames,
 }
 
 // listCallSchedules supplies a part of GET /explain/{function}.
 func (r request) listCallSchedules(ctx context.Context) (any, error) {
 	return r.ListCallSchedules(ctx, r.function)
-}
-
-// Surface returns one line for each JSON field of each response. Package surface collects such lines into an
-// inventory of the public API, to detect accidental changes.
-func Surface() (lines []string) {
-	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		if responseType := routes[name].responseType; responseType != nil {
-			lines = append(lines, surface.DescribeJSON("json "+name, responseType)...)
-		}
-	}
-	// Package dataapi serves this route, so it is not in the route table.
-	return append(lines, surface.DescribeJSON("json GET /data/sets", []data.ListEntry{})...)
 }
 
 // routeError is an error that is sent to the caller as a problem response (application/problem+json).
@@ -162,7 +140,7 @@ func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskRespons
 // routeRequest looks up the request in the route table and returns the result of its handler.
 func routeRequest(ctx context.Context, q Queue, req *wire.AskRequest, responseHeader http.Header) (any, error) {
 	path := string(req.GetRoute())
-	handle := routes[req.GetMethod()+" "+path].handle
+	handle := routes[req.GetMethod()+" "+path]
 	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
 	// Respond with 404 to a caller who is not an operator, and to an unknown path that continues after a

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -19,7 +18,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	api "github.com/slimfaas/slimfaas/shared/streams"
-	"github.com/slimfaas/slimfaas/shared/surface"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -67,15 +65,6 @@ var handlers = map[wire.StreamOperation]func(*request, context.Context) (any, er
 	wire.StreamOperation_STREAM_OPERATION_REPLAY:             (*request).replay,
 	wire.StreamOperation_STREAM_OPERATION_PREVIEW_REPLAY:     (*request).replay,
 	wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH:      (*request).checkPublish,
-}
-
-// Surface returns one line for each JSON field of each response, for the inventory of the public API.
-func Surface() []string {
-	return slices.Concat(
-		surface.DescribeJSON("json GET /data/streams", api.Page[api.Stream]{}),
-		surface.DescribeJSON("json GET /data/streams/{}/messages", api.Page[api.Message]{}),
-		surface.DescribeJSON("json GET /data/streams/{}/functions", api.Page[api.Subscription]{}),
-	)
 }
 
 // Serve handles one forwarded request. An error comes from the Raft node, and means that the request may have to go to
