@@ -99,6 +99,7 @@ func Run(ctx context.Context, root *cobra.Command, args []string, t program.Term
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return program.UsageErrorf("%w; run `%s --help` for usage", err, c.CommandPath())
 	})
+	usePlainBooleanFlags(root)
 	root.SetArgs(append([]string{}, normalizeLongFlags(root, args)...)) // with nil, cobra would use os.Args
 	root.SetIn(t.In)
 	root.SetOut(t.Out)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // HelpGroupSystem is the ID of the help group for commands about SlimFaas itself.
@@ -61,6 +62,21 @@ func OrganizeHelp(root *cobra.Command) {
 			root.AddGroup(group)
 		}
 	}
+}
+
+// usePlainBooleanFlags makes the help of all commands below root show --json instead of pflag's --json[=true|false].
+func usePlainBooleanFlags(root *cobra.Command) {
+	writeUsage := root.UsageFunc()
+	root.SetUsageFunc(func(c *cobra.Command) error {
+		hideBooleanType := func(flag *pflag.Flag) {
+			if flag.Value.Type() == "bool" {
+				flag.Value = struct{ pflag.Value }{flag.Value} // without IsBoolFlag, for which pflag prints the suffix
+			}
+		}
+		c.LocalFlags().VisitAll(hideBooleanType)
+		c.InheritedFlags().VisitAll(hideBooleanType)
+		return writeUsage(c)
+	})
 }
 
 // examples returns the Example of a command, with the program's name before each line.
