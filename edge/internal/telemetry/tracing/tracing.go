@@ -16,7 +16,6 @@ import (
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -58,7 +57,7 @@ func New(ctx context.Context, edgeName, version string, getenv func(string) stri
 	// These come first, because the SDK reports invalid variables as it reads them, by default as plain text.
 	otel.SetLogger(logr.New(sdkLogSink{log}))
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces failed", "err", err) }))
-	exporter, err := otlptrace.New(ctx, utf8Client{otlptracehttp.NewClient()})
+	exporter, err := otlptracehttp.New(ctx)
 	if err != nil {
 		log.Warn("tracing disabled", "reason", fmt.Errorf("OTEL_EXPORTER_OTLP_…: %w", err))
 		return nil
