@@ -15,8 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
@@ -149,7 +149,7 @@ func (l *localStack) newQueueClient(t *testing.T) *queueclient.Client {
 
 // submitCall submits a caller's n-th call to the queue.
 func submitCall(ctx context.Context, client *queueclient.Client, function string, n int) (uuid.UUID, error) {
-	id := uuid.Must(uuid.NewV7())
+	id := uuid.NewV7()
 	result, err := client.Do(ctx, &wire.Op{
 		Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id[:], Function: function, Payload: encodedRequest(n)}},
 	})

@@ -14,8 +14,7 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
@@ -147,7 +146,7 @@ func TestTimingManyJobs(t *testing.T) {
 	for range runCount / 1000 {
 		changes := make([]*wire.JobChange, 1000)
 		for i := range changes {
-			id := uuid.Must(uuid.NewV7())
+			id := uuid.NewV7()
 			changes[i] = &wire.JobChange{
 				Change: &wire.JobChange_Submit{
 					Submit: &wire.JobSubmit{Id: id[:], Job: "endless", Request: []byte(`{"Args":["0"]}`)},

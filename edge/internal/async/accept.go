@@ -84,10 +84,7 @@ type Enqueuer struct {
 func (a Enqueuer) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, opts message.CallOptions,
 ) (message.Receipt, error) {
-	id, err := callid.New()
-	if err != nil {
-		return message.Receipt{}, err
-	}
+	id := callid.New()
 	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
 		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}

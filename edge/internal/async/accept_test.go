@@ -64,7 +64,7 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 func TestAcceptForwardsCallOptions(t *testing.T) {
 	t.Parallel()
 	var got *wire.Accept
-	originalID, _ := callid.New()
+	originalID := callid.New()
 	a := Enqueuer{Queue: queueFunc(func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil

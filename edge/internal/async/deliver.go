@@ -9,8 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -123,7 +122,7 @@ func New(opts Options) *Deliverer {
 	return &Deliverer{
 		// The suffix tells the queue that this edge can deliver calls to workers.
 		opts:                  opts,
-		incarnation:           uuid.NewString() + wire.WorkerSupportSuffix,
+		incarnation:           uuid.New().String() + wire.WorkerSupportSuffix,
 		transport:             message.Transport{Upstream: opts.Transport},
 		responseBudget:        message.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
 		sessionOpened:         make(chan struct{}),

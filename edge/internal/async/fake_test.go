@@ -305,10 +305,7 @@ func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 // is for function "f", and fence is the attempt's fencing token.
 func newGrant(t *testing.T, fence uint64, request *wire.StoredRequest) *wire.Grant {
 	t.Helper()
-	id, err := callid.New()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := callid.New()
 	payload, err := proto.Marshal(request)
 	if err != nil {
 		t.Fatal(err)

@@ -84,7 +84,7 @@ func TestExpectedCallIsListedAsHeld(t *testing.T) {
 		edge := startEdge(t, queue)
 		stream := queue.nextStream().sendWelcome(5)
 		stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-		id, _ := callid.New()
+		id := callid.New()
 		if session := edge.ExpectFirstAttempt(id); session != 5 {
 			t.Fatalf("ExpectFirstAttempt() = session %d, want 5", session)
 		}

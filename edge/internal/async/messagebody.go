@@ -18,10 +18,7 @@ func (u *Uploader) UploadMessageBody(
 	ctx context.Context, body Body, kind wire.CallerKind, bodyHash hash.Hash,
 	publish func(*wire.PublishMessage) (isRefused bool),
 ) error {
-	id, err := callid.New()
-	if err != nil {
-		return err
-	}
+	id := callid.New()
 	session, err := u.awaitSession(ctx)
 	if err != nil {
 		return &EnqueueError{

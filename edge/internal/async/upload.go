@@ -71,10 +71,7 @@ type Body interface {
 func (u *Uploader) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts message.CallOptions,
 ) (message.Receipt, error) {
-	id, err := callid.New()
-	if err != nil {
-		return message.Receipt{}, err
-	}
+	id := callid.New()
 	payload, err := proto.Marshal(request)
 	switch {
 	case err != nil:
@@ -132,10 +129,7 @@ var ErrQueueFull = errors.New("the queue has no space for the file")
 func (u *Uploader) UploadFile(
 	ctx context.Context, body Body, needsHash bool, createFile func(*wire.DataUpload),
 ) (size uint64, err error) {
-	id, err := callid.New()
-	if err != nil {
-		return 0, err
-	}
+	id := callid.New()
 	up := &upload{Uploader: u, id: id, isFile: true, checksum: crc32.New(crc32cTable)}
 	if needsHash {
 		up.bodyHash = sha256.New()

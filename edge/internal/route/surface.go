@@ -21,9 +21,6 @@ func Surface() (lines []string) {
 		for _, method := range methods {
 			lines = append(lines, "route "+method+" "+p.pathWithPlaceholders()+" | "+p.describeAllowedCallers())
 		}
-		if p.metricsLabel != "" {
-			lines = append(lines, "endpoint "+p.metricsLabel)
-		}
 	}
 	return lines
 }

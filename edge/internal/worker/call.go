@@ -14,8 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
@@ -129,7 +129,7 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 		ca.restrictIfExternal(r, internalHeader)
 		ca.kind, ca.messagePrefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
-		ca.id = uuid.NewString()
+		ca.id = uuid.New().String()
 	}
 	return r
 }

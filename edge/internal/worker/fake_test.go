@@ -12,8 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
@@ -317,7 +317,7 @@ func headerFieldsForKind(kind callKind) func(yield func(name, value string)) {
 	return func(yield func(name, value string)) {
 		switch kind {
 		case kindAsync:
-			yield(message.HeaderCallID, uuid.Must(uuid.NewV7()).String())
+			yield(message.HeaderCallID, uuid.NewV7().String())
 		case kindEvent:
 			yield(message.HeaderEvent, "news")
 		case kindSync:

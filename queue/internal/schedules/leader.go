@@ -282,10 +282,7 @@ func (l *leader) rememberFailure(d declared) {
 
 // buildCall returns the call that an internal caller would submit for an entry.
 func (l *leader) buildCall(d declared, dueAt time.Time) (*wire.CallScheduleFire, error) {
-	id, err := callid.New()
-	if err != nil {
-		return nil, err
-	}
+	id := callid.New()
 	record := d.owner.Record
 	fire := &wire.CallScheduleFire{
 		DueUnixMs: dueAt.UnixMilli(),
@@ -300,6 +297,7 @@ func (l *leader) buildCall(d declared, dueAt time.Time) (*wire.CallScheduleFire,
 		Project: record.GetProject(),
 		Headers: []*wire.Header{{Name: wire.HeaderScheduledAt, Values: []string{strconv.FormatInt(dueAt.UnixMilli(), 10)}}},
 	}
+	var err error
 	fire.Payload, err = proto.Marshal(request)
 	if err == nil { // the path's visibility decides who may read or cancel the call
 		fire.Attributes, err = proto.Marshal(&wire.CallAttributes{Path: path})

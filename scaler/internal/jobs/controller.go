@@ -12,8 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -413,10 +412,10 @@ func (t *leaderTerm) applyChanges(ctx context.Context, changes ...*wire.JobChang
 // decodeRun converts the queue's record of a run. cachedSpecs supplies the specifications that the queue does
 // not send again.
 func decodeRun(run *wire.JobRun, cachedSpecs map[[16]byte]job.Run) (Run, error) {
-	id, err := uuid.FromBytes(run.GetId())
-	if err != nil {
-		return Run{}, fmt.Errorf("decode run ID: %w", err)
+	if len(run.GetId()) != len(uuid.UUID{}) {
+		return Run{}, fmt.Errorf("decode run ID: it has %d bytes", len(run.GetId()))
 	}
+	id := uuid.UUID(run.GetId())
 	decoded := Run{
 		ID:              id,
 		Name:            job.RunName(run.GetJob(), id),

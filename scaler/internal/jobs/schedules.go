@@ -6,8 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -68,10 +67,7 @@ func (t *leaderTerm) fireDueSchedules(ctx context.Context, epoch uint64, now tim
 	}
 	changes := make([]*wire.JobChange, 0, len(due))
 	for _, d := range due {
-		runID, err := uuid.NewV7()
-		if err != nil {
-			return fmt.Errorf("generate run ID: %w", err)
-		}
+		runID := uuid.NewV7()
 		changes = append(changes, &wire.JobChange{Change: &wire.JobChange_Fire{Fire: &wire.JobFire{
 			Epoch:         epoch,
 			Schedule:      d.ID[:],

@@ -118,11 +118,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 			"Of the async call headers, jobs support only Idempotency-Key, with a single value of at most 200 bytes.")
 		return
 	}
-	id, err := callid.New()
-	if err != nil {
-		j.writeQueueError(w, httpapi.QueueProblems{}, err)
-		return
-	}
+	id := callid.New()
 	submit := &wire.JobSubmit{Id: id[:], Job: ref.resolved, Request: info.ProjectPort.TranslateJobRequest(body)}
 	submit.CallerKind, submit.Neighbor = info.Caller.JobCaller(info.Action(r.Method))
 	if options.IdempotencyKey != "" {

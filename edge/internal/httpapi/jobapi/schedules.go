@@ -128,10 +128,7 @@ func newJobPut(jobName, idempotencyKey string, schedules []job.Schedule) (*wire.
 		}
 		id := callid.ID(job.DeriveScheduleID(key, i, encoded))
 		if idempotencyKey == "" {
-			id, err = callid.New()
-			if err != nil {
-				return nil, err
-			}
+			id = callid.New()
 		}
 		putChange.Schedules = append(putChange.Schedules, &wire.JobSchedule{Id: id[:], Job: jobName, Schedule: encoded})
 	}

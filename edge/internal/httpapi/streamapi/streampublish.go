@@ -95,11 +95,7 @@ func dependsOnPublisher(functions *replica.Set, info *httpapi.RequestInfo) bool 
 func (s *Routes) publishInline(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
 ) {
-	id, err := callid.New()
-	if err != nil {
-		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The message was not stored: "+err.Error()+"."))
-		return
-	}
+	id := callid.New()
 	s.publish(w, r, info, &wire.PublishMessage{Id: id[:], Caller: caller, BodySize: uint64(len(body))}, body, nil)
 }
 
