@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/digest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -116,7 +116,7 @@ func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 
 // digestOf returns a truncated SHA-256 of values.
 func digestOf(values ...any) []byte {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
+	sum := digest.Sumf("%q", values)
 	return sum[:digestBytes]
 }
 

@@ -3,7 +3,6 @@ package protocol
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/digest"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -262,17 +262,18 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 	paths := slices.SortedFunc(slices.Values(s.PathsStartWithVisibility), func(a, b function.PathRule) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Visibility, b.Visibility))
 	})
-	h := sha256.New()
-	_, _ = fmt.Fprintf(h, "%q %q %d %d %d %d %t", s.DependsOn, rawConfiguration, s.DefaultVisibility, s.DefaultTrust,
+	var text strings.Builder
+	fmt.Fprintf(&text, "%q %q %d %d %d %d %t", s.DependsOn, rawConfiguration, s.DefaultVisibility, s.DefaultTrust,
 		s.NumberParallelRequest, s.NumberParallelRequestPerPod, s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest)
 	for _, e := range events {
-		_, _ = fmt.Fprintf(h, " event %q %d", e.Name, e.Visibility)
+		fmt.Fprintf(&text, " event %q %d", e.Name, e.Visibility)
 	}
 	for _, rule := range paths {
-		_, _ = fmt.Fprintf(h, " path %q %d", rule.Path, rule.Visibility)
+		fmt.Fprintf(&text, " path %q %d", rule.Path, rule.Visibility)
 	}
 	for _, stream := range s.SubscribeStreams {
-		_, _ = fmt.Fprintf(h, " stream %q %d %d %d", stream.Name, stream.Visibility, stream.MaxAgeSeconds, stream.MaxLength)
+		fmt.Fprintf(&text, " stream %q %d %d %d", stream.Name, stream.Visibility, stream.MaxAgeSeconds, stream.MaxLength)
 	}
-	return h.Sum(nil)
+	sum := digest.Sumf("%s", text.String())
+	return sum[:]
 }
