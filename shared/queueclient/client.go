@@ -181,6 +181,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 			SendPingTimeout:  pingIdleTime,
 			PingTimeout:      pingTimeout,
 			WriteByteTimeout: writeTimeout,
+			MaxReadFrameSize: 16 << 10, // small responses would wait behind the default frames of 1 MiB
 		},
 	}}
 }

@@ -164,11 +164,15 @@ func New(o Options) *Server {
 		ReadHeaderTimeout: HeaderTimeout,
 		IdleTimeout:       o.IdleTimeout,
 		MaxHeaderBytes:    o.MaxHeaderBytes,
-		Protocols:         &protocols,
-		TLSConfig:         o.TLS.Clone(), // cloned because net/http modifies it for HTTP/2
-		HTTP2:             o.http2Config(),
-		ErrorLog:          slog.NewLogLogger(o.Log.With("listener", o.Name).Handler(), slog.LevelDebug),
-		BaseContext:       func(net.Listener) context.Context { return root },
+		// The size limits a header. net/http would also refuse over 500 values, such as the cookies of HTTP/2.
+		MaxHeaderValueCount: o.MaxHeaderBytes,
+		// With priorities, one download can starve another until the edge takes it for stalled.
+		DisableClientPriority: true,
+		Protocols:             &protocols,
+		TLSConfig:             o.TLS.Clone(), // cloned because net/http modifies it for HTTP/2
+		HTTP2:                 o.http2Config(),
+		ErrorLog:              slog.NewLogLogger(o.Log.With("listener", o.Name).Handler(), slog.LevelDebug),
+		BaseContext:           func(net.Listener) context.Context { return root },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			ctx = withConn(ctx, c)
 			if tracked := unwrapConn(c); tracked != nil && !o.Plain {

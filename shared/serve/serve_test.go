@@ -3,10 +3,13 @@ package serve
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -63,6 +66,25 @@ func (h blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-h.release:
 		_, _ = io.WriteString(w, r.Proto)
 	case <-r.Context().Done():
+	}
+}
+
+func TestOnlyItsSizeLimitsAHeader(t *testing.T) {
+	t.Parallel()
+	const cookies = http.DefaultMaxHeaderValueCount + 100
+	countCookies := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, len(r.Cookies())) })
+	url, _, _ := startServer(t, Options{Handler: countCookies, MaxHeaderBytes: 64 << 10}, testkit.Deadline)
+	for _, useHTTP2 := range []bool{false, true} {
+		request, _ := http.NewRequest(http.MethodGet, url, nil)
+		request.Header["Cookie"] = slices.Repeat([]string{"a=b"}, cookies)
+		response, err := newClient(t, useHTTP2).Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		if string(body) != strconv.Itoa(cookies) {
+			t.Errorf("response over %s = %d %q, want %d cookies", response.Proto, response.StatusCode, body, cookies)
+		}
 	}
 }
 

@@ -132,12 +132,6 @@ func parseCredentials(content [3]string, requiredNames []string) (*credentials, 
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", CertFile, KeyFile, err)
 	}
-	if creds.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		creds.certificate.Leaf, err = x509.ParseCertificate(creds.certificate.Certificate[0])
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", CertFile, err)
-		}
-	}
 	chain := []*x509.Certificate{creds.certificate.Leaf}
 	for _, raw := range creds.certificate.Certificate[1:] {
 		intermediate, err := x509.ParseCertificate(raw)

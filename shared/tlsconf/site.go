@@ -3,7 +3,6 @@ package tlsconf
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -66,12 +65,6 @@ func (s *PublicCertificate) Reload() (changed bool, err error) {
 	loaded.certificate, err = tls.X509KeyPair(cert, key)
 	if err != nil {
 		return false, fmt.Errorf("reading the public certificate: %s and %s: %w", s.certFile, s.keyFile, err)
-	}
-	if loaded.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		loaded.certificate.Leaf, err = x509.ParseCertificate(loaded.certificate.Certificate[0])
-		if err != nil {
-			return false, fmt.Errorf("reading the public certificate: %s: %w", s.certFile, err)
-		}
 	}
 	s.current.Store(loaded)
 	return previous != nil, nil

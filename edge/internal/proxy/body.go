@@ -212,10 +212,14 @@ func (x *exchange) tryDrainBody(status int) bool {
 }
 
 // awaitContinue gives an acknowledged upload time for its first read, which sends 100 Continue. After the response
-// header, the server no longer sends that, and the caller and the edge would wait for each other.
+// header, the server sends no such thing, and refuses to read the body.
 func (x *exchange) awaitContinue(resp *http.Response) {
 	hasNotBegun := x.isUploading() && x.bodyBytesRead.Load() == 0
-	if hasNotBegun && x.inbound.Header["Expect"] != nil && upstream.UploadOutlivesResponse(x.inbound, resp) {
+	if !hasNotBegun || x.inbound.Header["Expect"] == nil {
+		return
+	}
+	mayBeDuplex := x.inbound.ContentLength < 0 && resp.StatusCode/100 == 2
+	if mayBeDuplex || upstream.UploadOutlivesResponse(x.inbound, resp) {
 		x.waitForBodyReader(bodyDrainTimeout)
 	}
 }

@@ -61,6 +61,7 @@ func NewClusterClient(
 			SendPingTimeout:  clientPingInterval,
 			PingTimeout:      clientPingInterval,
 			WriteByteTimeout: socket.SilenceTimeout,
+			MaxReadFrameSize: 16 << 10, // small responses would wait behind the default frames of 1 MiB
 		},
 	}
 	return &ClusterClient{

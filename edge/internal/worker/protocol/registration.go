@@ -147,8 +147,10 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	switch typeErr, _ := errors.AsType[*json.UnmarshalTypeError](err); {
 	case r.Name == "":
 		return nil, errors.New(RefusalNoName)
-	case typeErr != nil:
+	case typeErr != nil && typeErr.Field != "":
 		return nil, fmt.Errorf("Invalid register payload: %s cannot be a JSON %s.", typeErr.Field, typeErr.Value)
+	case typeErr != nil: // encoding/json does not say where a custom decoder has failed
+		return nil, fmt.Errorf("Invalid register payload: an item of a list cannot be a JSON %s.", typeErr.Value)
 	case err != nil:
 		return nil, fmt.Errorf("Invalid register payload: %w.", err)
 	case !function.ValidName(r.Name):
