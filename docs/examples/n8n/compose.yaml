@@ -15,7 +15,7 @@ services:
       SlimFaas/IdleTimeout: "60"
 
   n8n:
-    image: n8nio/n8n:1.123.0
+    image: n8nio/n8n:2.41.3
     environment:
       N8N_PROXY_HOPS: "1"
       N8N_SECURE_COOKIE: "false" # for http on a laptop only

@@ -62,7 +62,7 @@ spec:
       securityContext: {fsGroup: 1000}
       containers:
         - name: n8n
-          image: n8nio/n8n:1.123.0
+          image: n8nio/n8n:2.41.3
           env:
             - {name: N8N_PROXY_HOPS, value: "1"}
             - {name: WEBHOOK_URL, value: https://n8n.example.com/}

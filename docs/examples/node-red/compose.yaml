@@ -5,7 +5,7 @@
 # Keep EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use it too.
 services:
   nodered:
-    image: nodered/node-red:4.0
+    image: nodered/node-red:5.0
     volumes: ["flows:/data"]
     labels:
       SlimFaas/Function: "true"

@@ -24,7 +24,7 @@ spec:
       securityContext: {fsGroup: 1000}
       containers:
         - name: nodered
-          image: nodered/node-red:4.0
+          image: nodered/node-red:5.0
           ports: [{containerPort: 1880}]
           readinessProbe: {httpGet: {path: /, port: 1880}, periodSeconds: 1, successThreshold: 3} # flows start shortly after the editor is served
           volumeMounts: [{name: data, mountPath: /data}]
