@@ -268,13 +268,13 @@ var relaySetups = map[string]frontSetup{
 	"drop":  nodeRelaySetup(`!["x-forwarded-for", "x-real-ip", "forwarded"].includes(name)`),
 	"nginx": nginxSetup("rewrite ^ /function/closed/ break;" + proxyParams),
 	"vite": func(t *testing.T, edgeAddr, port string) {
-		dir := installPackages(t, "vite@5")
+		dir := installPackages(t, "vite@8")
 		writeFile(t, dir, "vite.config.mjs", fmt.Sprintf(`export default {server: {proxy: {
 			"/stock": {target: "http://%s", xfwd: true, rewrite: () => "/function/closed/"}}}}`, edgeAddr))
 		proxies.Start(t, dir+"/node_modules/.bin/vite", dir, "--host", "127.0.0.1", "--port", port)
 	},
 	"next": func(t *testing.T, edgeAddr, port string) {
-		dir := installPackages(t, "next@14", "react@18", "react-dom@18")
+		dir := installPackages(t, "next@16", "react@19", "react-dom@19")
 		harness.Must(t, os.Mkdir(dir+"/pages", 0o700))
 		writeFile(t, dir, "pages/index.js", "export default function Home() { return null }")
 		writeFile(t, dir, "next.config.js", fmt.Sprintf(`module.exports = {rewrites: async () => [

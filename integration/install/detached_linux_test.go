@@ -56,12 +56,12 @@ func TestStopsLeaveOnlyDetachedProgramsRunning(t *testing.T) {
 	}{
 		"tmux":     {"tmux", "", "tmux -S socket new -d -s work; slimfaas files .", "tmux: server", true},
 		"worker":   {"setsid", "", "setsid sleep 1000 & slimfaas files .", "", true},
-		"vite":     {"chromium", "vite@6", "BROWSER=./browser node_modules/.bin/vite --open --port $PORT", "chromium", false},
+		"vite":     {"chromium", "vite@8", "BROWSER=./browser node_modules/.bin/vite --open --port $PORT", "chromium", false},
 		"postgres": {"pg_isready", "", "POSTGRES -h 127.0.0.1 -p $PORT -c logging_collector=on", "", false},
 		"gunicorn": {"gunicorn", "", "gunicorn -w 2 -b 127.0.0.1:$PORT app:app", "", false},
 		"daemon":   {"gunicorn", "", "gunicorn --daemon -b 127.0.0.1:$PORT app:app; sleep 1000", "", false},
 		"nodemon":  {"node", "nodemon@3", "node_modules/.bin/nodemon server.js", "", false},
-		"renderer": {"chromium", "puppeteer-core@24", `node renderer.js "$(command -v chromium)"`, "", false},
+		"renderer": {"chromium", "puppeteer-core@26", `node renderer.js "$(command -v chromium)"`, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if !app.isQuick && !isFullRun() {

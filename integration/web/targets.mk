@@ -3,7 +3,7 @@
 AXE := bin/tools/axe/node_modules/axe-core/axe.min.js
 $(AXE):
 	@mkdir -p bin/tools/axe && npm install --prefix bin/tools/axe --no-save --ignore-scripts --no-audit --no-fund \
-	  --loglevel=error axe-core@4.14.1 || \
+	  --loglevel=error axe-core@4.14.2 || \
 	  echo "e2e-web: axe-core could not be installed; accessibility checks will be skipped" >&2
 WEB_TIMEOUT := 12m
 e2e-web: build $(AXE) ## test the dashboard in Chromium against a real stack; RUN=regexp
