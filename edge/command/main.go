@@ -48,8 +48,5 @@ func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if warning := internalCIDRsWarning(cfg.Access); warning != "" {
-		log.Warn("configuration", "warning", warning)
-	}
 	return app.Run(ctx, options, log)
 }

@@ -139,27 +139,3 @@ func TestOwnHostsAcceptURLsAndPorts(t *testing.T) {
 		}
 	}
 }
-
-// In earlier releases, EDGE_INTERNAL_CIDRS granted operator permissions. A configuration that may still rely
-// on that must log a warning that names EDGE_OPERATOR_CIDRS.
-func TestInternalCIDRsWithoutOperatorsLogsWarning(t *testing.T) {
-	t.Parallel()
-	for environ, wantWarning := range map[string]bool{
-		"":                                false,
-		"EDGE_INTERNAL_CIDRS=127.0.0.0/8": false, // loopback callers are operators anyway
-		"EDGE_INTERNAL_CIDRS=127.0.0.0/8,10.1.0.0/16":                          true,
-		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_CIDRS=10.1.2.3":         false,
-		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_KEYS_FILE=/nowhere/key": false,
-	} {
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel() // the warning is logged before the edge listens
-		var out, err bytes.Buffer
-		fullEnviron := append(strings.Fields(environ), "EDGE_QUEUE_API=http://127.0.0.1:1",
-			"EDGE_BUS_URLS=nats://127.0.0.1:1",
-			"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_INTERNAL_ADDRESS=127.0.0.1:0", "EDGE_ADMIN_ADDRESS=127.0.0.1:0")
-		edgeProgram.Do(ctx, nil, program.Terminal{Environ: fullEnviron, Out: &out, Err: &err})
-		if got := strings.Contains(err.String(), "no longer makes them operators"); got != wantWarning {
-			t.Errorf("%s: warning about operators = %t, want %t; log:\n%s", environ, got, wantWarning, err.String())
-		}
-	}
-}
