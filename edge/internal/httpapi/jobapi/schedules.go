@@ -1,7 +1,6 @@
 package jobapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -98,11 +97,6 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
-		if firstID := putChange.GetSchedules()[0].GetId(); options.IdempotencyKey != "" &&
-			!bytes.Equal(result.GetId(), firstID) {
-			httpapi.AddWarning(w, "a queue node runs an older release that does not store the Idempotency-Key: "+
-				"reusing the key with a different body creates another schedule")
-		}
 		if isList {
 			warnOfUnknownField(w, body, &[]postedSchedule{})
 			writeCreated(w, ids)

@@ -52,8 +52,6 @@ func reportKey(w http.ResponseWriter, outcome string, parseErr error) {
 		httpapi.MarkDuplicate(w)
 	case outcome == wire.PublishKeyOverQuota:
 		httpapi.AddWarning(w, format, "streams have reached their quota of keys (QUEUE_MAX_IDEMPOTENCY_KEYS)")
-	case outcome != wire.PublishKeyStored:
-		httpapi.AddWarning(w, format, "a queue node runs an older release")
 	}
 }
 
