@@ -19,7 +19,7 @@ tests:
       - {series: 'slimfaas_queue_applied_index{namespace="shop", instance="queue-1"}', values: 5+3x80}
       - {series: 'slimfaas_scaler_leading{namespace="shop", instance="scaler-0"}', values: 1x29 0x50}
       - {series: 'slimfaas_scaler_leading{namespace="shop", instance="scaler-1"}', values: 0x30 1x49}
-      - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="slow"}', values: 1+15x4 stale}
+      - {series: 'slimfaas_scaler_function_failed_start_seconds{namespace="shop", instance="scaler-0", function="slow"}', values: 1+15x4 stale}
       - {series: 'slimfaas_async_oldest_due_seconds{namespace="shop", instance="queue-0", function="slow"}', values: 1+15x10 0x10}
       # The function had dead letters once, an hour before.
       - {series: 'slimfaas_async_dead_total{namespace="shop", instance="queue-0", function="slow"}', values: 4x80}
@@ -113,21 +113,6 @@ tests:
             exp_annotations:
               summary: "No scaler is the leader, so functions do not scale down or out"
               description: "If no scaler is running, sleeping functions cannot wake either. Start a scaler. To see what a running one is waiting for, run: slimfaas logs scaler"
-              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
-
-  - name: a function does not start, under a scaler of an earlier release
-    interval: 15s
-    input_series:
-      - {series: 'slimfaas_scaler_function_unready_seconds{namespace="shop", instance="scaler-0", function="cart"}', values: 0+15x20}
-    alert_rule_test:
-      - {alertname: SlimFaasFunctionDoesNotStart, eval_time: 2m, exp_alerts: []}
-      - alertname: SlimFaasFunctionDoesNotStart
-        eval_time: 2m30s
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: shop, instance: scaler-0, function: cart}
-            exp_annotations:
-              summary: "cart has had no ready replica for 2m 30s"
-              description: "The function should be awake but fails to start, so its callers get 503. To see why, run: slimfaas -n shop explain cart"
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
   - name: one function crashes, while another starts slowly but within its timeout
@@ -232,6 +217,7 @@ tests:
     interval: 15s
     input_series:
       - {series: 'slimfaas_queue_disk_used_ratio{instance="queue-0"}', values: 0.7x4 0.8x19 0.9x20}
+      - {series: 'slimfaas_queue_disk_reject_ratio{instance="queue-0"}', values: 0.85x45}
       - {series: 'slimfaas_queue_disk_level{instance="queue-0"}', values: 0x24 1x20}
     alert_rule_test:
       - {alertname: SlimFaasDiskFills, eval_time: 1m, exp_alerts: []}

@@ -64,9 +64,9 @@ groups:
           description: "Cold starts can be late or hang. Check that the queue nodes reach each other on port 6222, and that edges and scalers reach them on port 4222. To see the effects, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
-      # The first series is 0 during a start that is within its timeout. Scalers of earlier releases have only the second.
+      # The series is 0 during a start that is within its timeout.
       - alert: SlimFaasFunctionDoesNotStart
-        expr: (slimfaas_scaler_function_failed_start_seconds or slimfaas_scaler_function_unready_seconds) > 120
+        expr: slimfaas_scaler_function_failed_start_seconds > 120
         for: 10s
         labels:
           severity: critical
@@ -168,13 +168,11 @@ groups:
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       - alert: SlimFaasDiskFills
-        # The margin is that of `slimfaas doctor`. Nodes of earlier releases do not report their limit.
+        # The margin is that of `slimfaas doctor`.
         expr: >-
-          (
-            slimfaas_queue_disk_used_ratio
-              > slimfaas_queue_disk_reject_ratio - clamp_max((1 - slimfaas_queue_disk_reject_ratio) * 2 / 3, 0.1)
-            or (slimfaas_queue_disk_used_ratio > 0.75 unless slimfaas_queue_disk_reject_ratio)
-          ) and slimfaas_queue_disk_level == 0
+          slimfaas_queue_disk_used_ratio
+            > slimfaas_queue_disk_reject_ratio - clamp_max((1 - slimfaas_queue_disk_reject_ratio) * 2 / 3, 0.1)
+          and slimfaas_queue_disk_level == 0
         for: 10s
         labels:
           severity: warning
