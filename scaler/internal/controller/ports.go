@@ -88,7 +88,7 @@ func (t *leaderTerm) explainPorts(e *procstatus.Explanation, now time.Time, f *w
 		e.Ports = append(e.Ports, status)
 		if len(unaware) > 0 {
 			e.Warnings = append(e.Warnings, fmt.Sprintf(
-				"the port %s is not open on %s; upgrade edges of an older release, or wait for those that start or stop",
+				"the port %s is not open on %s; wait for the edges that are starting or stopping",
 				port, strings.Join(unaware, ", ")))
 		}
 		if warning := describeLastDrop(port, edges, now); warning != "" {

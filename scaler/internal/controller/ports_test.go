@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -22,7 +23,7 @@ func TestNewLeaderKeepsPortOwners(t *testing.T) {
 		}
 		fx.orchestrator.AddFunction("git", annotations)
 		fx.orchestrator.EditWorkload("git", func(o *orchestrator.Workload) { o.CreatedAt = time.Now() })
-		_ = fx.runAsLeader(1, func() { fx.sleep(time.Second) })
+		_ = fx.runAsLeader(1, func() { synctest.Sleep(time.Second) })
 
 		fx.orchestrator.AddFunction("older", annotations)
 		fx.orchestrator.EditWorkload("older", func(o *orchestrator.Workload) { o.CreatedAt = time.Now().Add(-time.Hour) })
@@ -30,7 +31,7 @@ func TestNewLeaderKeepsPortOwners(t *testing.T) {
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
 		fx.mu.Unlock()
 		fx.resetScaler()
-		_ = fx.runAsLeader(2, func() { fx.sleep(time.Second) })
+		_ = fx.runAsLeader(2, func() { synctest.Sleep(time.Second) })
 
 		want := &wire.PortGrant{
 			Port:          2222,
@@ -78,20 +79,20 @@ func TestExplainShowsPortsOnEachEdge(t *testing.T) {
 			// A partial report without listeners changes none.
 			report("open", false, nil, &wire.FunctionLoad{Function: "db", InFlight: 3, Streams: 3, Connections: 3})
 			report("taken", true, &wire.Listeners{Failed: []*wire.PortError{{Port: 5432, Reason: "it is in use"}}})
-			report("older", true, nil)
-			fx.sleep(3 * time.Second)
+			report("starting", true, nil)
+			synctest.Sleep(3 * time.Second)
 
 			const failure = `SlimFaas/Listen: the port "5432/tcp" is not opened: it is in use (on taken)`
 			e := fx.explain("db")
 			if len(e.Ports) != 1 || !slices.Equal(e.Ports[0].OpenOn, []string{"open"}) ||
-				!slices.Equal(e.Ports[0].ClosedOn, []string{"older", "taken"}) || e.Inputs.Connections != 3 {
+				!slices.Equal(e.Ports[0].ClosedOn, []string{"starting", "taken"}) || e.Inputs.Connections != 3 {
 				t.Errorf("ports %+v, %d connections", e.Ports, e.Inputs.Connections)
 			}
 			if !strings.Contains(e.Reason, "an open TCP connection") {
 				t.Errorf("the reason is %q", e.Reason)
 			}
 			for _, want := range []string{
-				failure, "is not open on older; upgrade", "open closed a connection to 5432/tcp 1m3s ago: it did not start",
+				failure, "is not open on starting; wait", "open closed a connection to 5432/tcp 1m3s ago: it did not start",
 			} {
 				if !strings.Contains(strings.Join(e.Warnings, "\n"), want) {
 					t.Errorf("the warnings %q lack %q", e.Warnings, want)
@@ -103,7 +104,7 @@ func TestExplainShowsPortsOnEachEdge(t *testing.T) {
 
 			report("taken", false, &wire.Listeners{Open: []uint32{5432}})
 			report("open", true, nil) // a full report without listeners means that it has none
-			fx.sleep(3 * time.Second)
+			synctest.Sleep(3 * time.Second)
 			if got := fx.explain("db").Ports[0].OpenOn; !slices.Equal(got, []string{"taken"}) ||
 				len(fx.lastRecord("db").GetWarnings()) > 0 {
 				t.Errorf("open on %q, warnings %q", got, fx.lastRecord("db").GetWarnings())

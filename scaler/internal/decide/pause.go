@@ -32,8 +32,7 @@ func (ev *Evaluator) decidePaused(f *Function) Decision {
 	}
 	if f.StartedWhilePaused {
 		d.Warnings = []string{
-			"something started it during the pause, such as kubectl, docker or a scaler of an earlier release; " +
-				"SlimFaas stops it again",
+			"something started it during the pause, such as kubectl or docker; SlimFaas stops it again",
 		}
 	}
 	return d

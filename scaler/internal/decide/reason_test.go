@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 )
 
-// The first two reasons are spelled out because programs of earlier releases compare them.
+// The first two reasons are spelled out because API responses show them.
 func TestReasonAndNextStep(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

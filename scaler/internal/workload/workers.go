@@ -123,8 +123,7 @@ func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
 			Name:          record.GetName(),
 			Namespace:     record.GetNamespace(),
 			Specification: record.GetSpecification(),
-			// An older scaler drops the subscriptions from a specification. The queue's list will have them.
-			ListsStreams: record.GetListsStreams(),
+			ListsStreams:  record.GetListsStreams(),
 		})
 	}
 	s.applyWorkerList(list)
