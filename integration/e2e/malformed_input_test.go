@@ -42,7 +42,11 @@ func TestChaosInput(t *testing.T) {
 	for name, url := range parserFunctions.urls {
 		functions = append(functions, harness.Function{Name: name, DebugURL: url})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: records.FunctionsYAML(functions...)})
+	c := cluster.Start(t, cluster.Options{
+		Queues:    1,
+		Env:       []string{"EDGE_PROFILE=true"},
+		Functions: records.FunctionsYAML(functions...),
+	})
 	c.Eventually(20*time.Second, "a function that responds", func() error {
 		status, body, err := c.Get(0, "/function/echo/")
 		return harness.CheckStatus(status, 200, body, err)
@@ -81,6 +85,7 @@ func TestChaosInput(t *testing.T) {
 		}
 		return nil
 	})
+	checkNoLeakedGoroutines(t, c, "edge-0")
 	if currentPID := c.PID("edge-0"); currentPID != pid {
 		t.Errorf("the edge has died: process %d, was %d", currentPID, pid)
 	}
@@ -88,6 +93,21 @@ func TestChaosInput(t *testing.T) {
 	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil ||
 		bytes.Contains(raw, []byte("panic")) {
 		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
+	}
+}
+
+// checkNoLeakedGoroutines fails if a goroutine of the edge waits for a channel or a lock that no other can reach.
+// Unlike a count, this finds a single one, and shows its stack. The edge must have EDGE_PROFILE.
+func checkNoLeakedGoroutines(t *testing.T, c *cluster.Cluster, edge string) {
+	t.Helper()
+	resp, err := cluster.Client.Get(
+		fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/goroutineleak?debug=1", c.Ports()[edge]["admin"]))
+	harness.Must(t, err)
+	defer resp.Body.Close()
+	profile, err := io.ReadAll(resp.Body)
+	harness.Must(t, err)
+	if want := "goroutineleak profile: total 0\n"; !bytes.HasPrefix(profile, []byte(want)) {
+		t.Errorf("leaked goroutines of %s = %s, want none", edge, profile)
 	}
 }
 
