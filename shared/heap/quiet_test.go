@@ -13,8 +13,7 @@ func TestQuietProgramGivesHeadroomBack(t *testing.T) {
 		defer EnsureHeadroom()()
 		trimsWithin := func(intervals time.Duration) uint64 {
 			before := readMetric("/gc/cycles/forced:gc-cycles")
-			time.Sleep(intervals * quietInterval)
-			synctest.Wait()
+			synctest.Sleep(intervals * quietInterval)
 			return (readMetric("/gc/cycles/forced:gc-cycles") - before) / 2
 		}
 		allocate := func(size int) {
@@ -57,8 +56,7 @@ func TestIdleProgramIsTrimmedSoonAfterItsStart(t *testing.T) {
 		runtime.GC()
 		defer EnsureHeadroom()()
 		before := readMetric("/gc/cycles/forced:gc-cycles")
-		time.Sleep(firstInterval)
-		synctest.Wait()
+		synctest.Sleep(firstInterval)
 		if readMetric("/gc/cycles/forced:gc-cycles") == before {
 			t.Error("the heap was not trimmed")
 		}

@@ -183,8 +183,7 @@ func (f *followerFixture) advanceWithDigests(seconds int) {
 		d := f.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		f.bus.publish(wire.SubjectDigest, d)
-		time.Sleep(wire.DigestInterval) // fake time
-		synctest.Wait()
+		synctest.Sleep(wire.DigestInterval) // fake time
 	}
 }
 
@@ -394,8 +393,7 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		b.bus.publish(wire.SubjectDigest, d)
 		synctest.Wait()
 		if !b.followerTable.Synced() {
-			time.Sleep(pullDelay)
-			synctest.Wait()
+			synctest.Sleep(pullDelay)
 		}
 		if !b.followerTable.Synced() {
 			t.Error("not synced although the table matches the digest")
@@ -430,8 +428,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 			length             time.Duration
 			minPulls, maxPulls int
 		}{{10 * time.Second, maxFastUnsyncedRetries - 2, maxFastUnsyncedRetries + 2}, {20 * time.Second, 18, 22}} {
-			time.Sleep(span.length)
-			synctest.Wait()
+			synctest.Sleep(span.length)
 			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.followerTable.Synced() {
 				t.Errorf("%d pulls in %v, synced %v", n, span.length, b.followerTable.Synced())
 			}
@@ -442,8 +439,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 		}
 		// The record is lost on the bus.
 		b.changeRecord("a", false, true)
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		b.expectInSync("without any digest")
 		stop()
 		<-runErr

@@ -279,20 +279,17 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 		if err := atomicfile.Write(filepath.Join(dir, CAFile), []byte("x")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * reloadInterval)
-		synctest.Wait()
+		synctest.Sleep(5 * reloadInterval)
 		if got := strings.Count(log.String(), "cannot be used"); got != 1 {
 			t.Errorf("logged %d times:\n%s", got, &log)
 		}
 		issueCertFiles(t, ca, dir, nil, "edge")
-		time.Sleep(reloadInterval)
-		synctest.Wait()
+		synctest.Sleep(reloadInterval)
 		if !strings.Contains(log.String(), "certificates reloaded") || !f.NotAfter().After(before) {
 			t.Errorf("until %v, before %v:\n%s", f.NotAfter(), before, &log)
 		}
 		// Less than a tenth of the certificate's one-hour validity then remains.
-		time.Sleep(57 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(57 * time.Minute)
 		if got := strings.Count(log.String(), "expires soon"); got != 1 {
 			t.Errorf("warned %d times:\n%s", got, &log)
 		}

@@ -179,8 +179,7 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 			}, nil
 		}
 		nextSnapshot := func() dashboard.Snapshot {
-			time.Sleep(600 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(600 * time.Millisecond)
 			return collector.Collect(time.Now())
 		}
 		if s := collector.Collect(time.Now()).System; s.QueuePollIsRecent {

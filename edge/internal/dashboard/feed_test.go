@@ -161,8 +161,7 @@ func TestAllViewersGetTheSameBytes(t *testing.T) {
 		<-viewer1.messages
 		<-viewer2.messages
 		fixture.setFunctions(dashboard.FunctionRow{Name: "a", ReadyReplicas: 1})
-		time.Sleep(300 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(300 * time.Millisecond)
 		a, b := <-viewer1.messages, <-viewer2.messages
 		if &a[0] != &b[0] {
 			t.Errorf("the viewers got %q and %q in separate buffers, want one shared buffer", a, b)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -45,11 +44,6 @@ func (fx *drainFixture) lease(name string) *replica.Lease {
 
 func (fx *drainFixture) open(kind replica.ConnectionKind, idleTimeout time.Duration) *replica.Connection {
 	return fx.lease("fn-fib-1").TrackConnection(kind, netip.Addr{}, idleTimeout, func() {})
-}
-
-func (fx *drainFixture) wait(d time.Duration) {
-	notify.Sleep(fx.t.Context(), d)
-	synctest.Wait()
 }
 
 func (fx *drainFixture) expectClosed(what string, c *replica.Connection, want bool) {
@@ -90,7 +84,7 @@ func TestClosureEndsOnlyTheConnectionsThatItCovers(t *testing.T) {
 			}
 			other := fx.lease("fn-fib-2").TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() {})
 			fx.apply(draining, closure)
-			fx.wait(time.Minute)
+			synctest.Sleep(time.Minute)
 			for kind, c := range connections {
 				if got, want := c.MustClose(), slices.Contains(covered, kind); got != want {
 					t.Errorf("%s: MustClose() of kind %d = %t, want %t", closure, kind, got, want)
@@ -137,20 +131,20 @@ func TestSilenceCountsFromTheClosureAndTheLastByte(t *testing.T) {
 		fx := newDrainFixture(t)
 		silent, inUse := fx.open(replica.WebSocket, 0), fx.open(replica.EventStream, 0)
 		withTimeout := fx.open(replica.WebSocket, 20*time.Second)
-		fx.wait(time.Hour)
+		synctest.Sleep(time.Hour)
 		fx.apply(draining, wire.Closure_CLOSURE_SILENT)
-		fx.wait(4 * time.Second)
+		synctest.Sleep(4 * time.Second)
 		fx.expectClosed("a WebSocket after 4 s", silent, false)
 		inUse.RecordActivity()
-		fx.wait(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectClosed("a WebSocket after 5 s", silent, true)
-		fx.wait(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		fx.expectClosed("an event stream 4 s after its last byte", inUse, false)
-		fx.wait(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectClosed("an event stream 5 s after its last byte", inUse, true)
-		fx.wait(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		fx.expectClosed("a WebSocket within StreamIdleTimeout", withTimeout, false)
-		fx.wait(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectClosed("a WebSocket after StreamIdleTimeout", withTimeout, true)
 		fx.expectReport(3, 3, 3)
 	})
@@ -163,13 +157,13 @@ func TestStreamedResponseIsAnEventStreamWhileIdle(t *testing.T) {
 		streamed, sized := fx.open(replica.StreamedResponse, time.Minute), fx.open(replica.Response, time.Minute)
 		fx.apply(draining, wire.Closure_CLOSURE_UNSPECIFIED)
 		fx.expectReport(2, 0, 0)
-		fx.wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		fx.expectReport(2, 1, 0)
 		streamed.RecordActivity()
 		fx.expectReport(2, 0, 0)
 		fx.apply(draining, wire.Closure_CLOSURE_ALL)
 		fx.expectClosed("a response that flows", streamed, false)
-		fx.wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		fx.expectClosed("an idle response", streamed, true)
 		fx.expectClosed("an idle response with a length", sized, false)
 	})
@@ -190,11 +184,11 @@ func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
 		socket := lease.TrackConnection(replica.WebSocket, netip.Addr{}, 0, func() {})
 		tcp := fx.open(replica.TCP, time.Minute)
 		expectCounts(2, 2, 0)
-		fx.wait(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		expectCounts(2, 2, 1)
 		socket.RecordActivity()
 		expectCounts(2, 2, 0)
-		fx.wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		expectCounts(1, 1, 1)
 		tcp.RecordActivity()
 		lease.End()
@@ -207,7 +201,7 @@ func TestClosingHandshakeIsNoActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fx := newDrainFixture(t)
 		socket := fx.open(replica.WebSocket, time.Second)
-		fx.wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		fx.apply(wire.ReplicaState_REPLICA_STATE_DRAINING, wire.Closure_CLOSURE_ALL)
 		socket.RecordActivity()
 		if fx.f.Load().ActiveWithin(time.Second) {

@@ -41,10 +41,10 @@ func TestSilentFeedIsStandingOnlyInAGroupSwitch(t *testing.T) {
 		fx.begin(replica.Response, 0)
 		fx.open(replica.GRPC, 0)
 		fx.open(replica.StreamedGet, 0)
-		fx.wait(29 * time.Second)
+		synctest.Sleep(29 * time.Second)
 		fx.drainWith(func(record *wire.FunctionRecord, _ *wire.Replica) { record.YieldsGroup = true })
 		fx.expectReport(7, 0, 0)
-		fx.wait(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectReport(7, 2, 0)
 		watch.RecordActivity()
 		slowReader.SetBlocked(false)
@@ -56,7 +56,7 @@ func TestSilentFeedIsStandingOnlyInAGroupSwitch(t *testing.T) {
 		if counts.Silent != 1 {
 			t.Errorf("silent connections = %d, want 1", counts.Silent)
 		}
-		fx.wait(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		fx.expectReport(7, 3, 0)
 		fx.apply(draining, wire.Closure_CLOSURE_ALL)
 		fx.expectReport(7, 0, 0)
@@ -69,7 +69,7 @@ func TestGRPCStreamIsIdleOnlyAfterAMessage(t *testing.T) {
 		fx := newDrainFixture(t)
 		watch := fx.begin(replica.GRPC, time.Minute)
 		unary := fx.open(replica.GRPC, time.Minute)
-		fx.wait(time.Minute)
+		synctest.Sleep(time.Minute)
 		if got := fx.f.Load().Counts().SyncCalls; got != 1 {
 			t.Errorf("%d calls keep the function awake, want 1", got)
 		}
@@ -106,17 +106,17 @@ func TestServedFeedsExpireInTheLastHold(t *testing.T) {
 		fx.begin(replica.StreamedResponse, 0)
 		late := fx.open(replica.GRPC, 0)
 		socket := fx.open(replica.WebSocket, 0)
-		fx.wait(time.Hour)
+		synctest.Sleep(time.Hour)
 		fx.drainWith(func(*wire.FunctionRecord, *wire.Replica) {})
 		if _, ok := fx.f.TryLeaseReplica(load.Sync, nil); ok {
 			t.Error("TryLeaseReplica() in the last hold = true, want false")
 		}
-		fx.wait(httpTimeout/2 - 1)
+		synctest.Sleep(httpTimeout/2 - 1)
 		expectExpired(0)
-		fx.wait(1)
+		synctest.Sleep(1)
 		late.RecordBody(httpTimeout)
 		expectExpired(2)
-		fx.wait(httpTimeout / 2)
+		synctest.Sleep(httpTimeout / 2)
 		expectExpired(3)
 		fx.expectClosed("a served WebSocket", socket, false)
 	})

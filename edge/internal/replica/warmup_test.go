@@ -35,8 +35,7 @@ func TestWarmupLimitEndsAfterTwoSeconds(t *testing.T) {
 		if !f.IsWarmingUp() {
 			t.Fatal("IsWarmingUp() just before 2 s = false, want true")
 		}
-		time.Sleep(time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(time.Millisecond)
 		if !notified.Load() {
 			t.Error("pending requests were not told that the warm-up has ended")
 		}

@@ -20,8 +20,7 @@ func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 			log.Error("failed to decode incoming command", "error", "tls: first record does not look like a TLS handshake")
 		}
 		log.Warn("heartbeat timeout reached, starting election")
-		time.Sleep(1100 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(1100 * time.Millisecond)
 		// Expect the first error, the warning, and a second later the error again, with the number of copies
 		// that were suppressed.
 		if lines := strings.Count(out.String(), "\n"); lines != 3 {

@@ -20,7 +20,6 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -118,8 +117,7 @@ func (f *fixture) declare(entries string) {
 // callsAfter lets time pass, and returns the unfinished calls after it has made them dead letters.
 func (f *fixture) callsAfter(d time.Duration, want int) (calls []fsm.Call) {
 	f.t.Helper()
-	notify.Sleep(f.t.Context(), d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	f.View(func(m *fsm.Machine) { calls = slices.Collect(m.UnfinishedCalls()) })
 	if len(calls) != want {
 		f.t.Fatalf("%d calls at %s, want %d", len(calls), time.Now().UTC(), want)

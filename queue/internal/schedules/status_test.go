@@ -9,7 +9,6 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -18,8 +17,7 @@ const punctual = `{"Schedule":"@hourly","Path":"/","StartingDeadlineSeconds":"10
 // at lets time pass until a time of day, such as 1h5m.
 func (f *fixture) at(timeOfDay string) *fixture {
 	offset, _ := time.ParseDuration(timeOfDay)
-	notify.Sleep(f.t.Context(), time.Until(time.Now().Truncate(24*time.Hour).Add(offset)))
-	synctest.Wait()
+	synctest.Sleep(time.Until(time.Now().Truncate(24 * time.Hour).Add(offset)))
 	return f
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -38,7 +39,7 @@ func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 				fx.edges[0].addCalls(name, name+"-0", 8)
 			}
 			fx.waitUntil("the good one grows", 20*time.Second, func() bool { return fx.requestedReplicas("good") == 8 })
-			fx.sleep(2 * time.Minute)
+			synctest.Sleep(2 * time.Minute)
 			for rule, want := range wantProblemByRule {
 				e := fx.explain(functionByRule[rule])
 				if fx.requestedReplicas(functionByRule[rule]) != 2 || !strings.Contains(strings.Join(e.Problems, "\n"), want) {

@@ -24,7 +24,7 @@ func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			if fx.requestedReplicas("hello") != 0 {
 				t.Fatal("discovering a function must not wake it")
 			}
@@ -94,7 +94,7 @@ func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 3)
 			fx.waitUntil("scaled up", 10*time.Second, func() bool { return fx.requestedReplicas("hello") == 3 })
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			if e := fx.explain("hello"); e.Scaling == nil || len(e.Scaling.Changes) != 1 || e.Scaling.Changes[0].From != 1 ||
 				e.Scaling.Changes[0].To != 3 {
 				t.Errorf("changes: %+v", e.Scaling)
@@ -111,7 +111,7 @@ func TestChangedTargetAppliesWithinASecond(t *testing.T) {
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 4)
-			fx.sleep(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 			if n := fx.requestedReplicas("hello"); n != 1 {
 				t.Fatalf("4 calls, 4 for each replica: it has %d", n)
 			}
@@ -153,7 +153,7 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 		requestsBefore := len(fx.orchestrator.RequestLog())
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			fx.edges[0].mu.Lock()
 			for i, name := range names {
 				calls := 2
@@ -167,7 +167,7 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 			fx.waitUntil("the first requests are sent", 10*time.Second, func() bool {
 				return len(fx.orchestrator.RequestLog()) > requestsBefore
 			})
-			fx.sleep(500 * time.Millisecond)
+			synctest.Sleep(500 * time.Millisecond)
 			firstRequests := fx.orchestrator.RequestLog()[requestsBefore:]
 			if len(firstRequests) != maxInFlight {
 				t.Errorf("%d requests at one time, want %d", len(firstRequests), maxInFlight)
@@ -217,19 +217,19 @@ func TestActivityIsPersistedSparingly(t *testing.T) {
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			before := fx.queue.operationCount()
 			for range 200 {
 				fx.edges[0].addCalls("hello", "hello-0", 1)
 				fx.edges[0].addCalls("hello", "hello-0", -1)
-				fx.sleep(100 * time.Millisecond)
+				synctest.Sleep(100 * time.Millisecond)
 			}
 			if n := fx.queue.operationCount() - before; n < 3 || n > 5 {
 				t.Errorf("%d operations in 20 s, want one each 5 s", n)
 			}
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			before = fx.queue.operationCount()
-			fx.sleep(time.Minute)
+			synctest.Sleep(time.Minute)
 			if fx.queue.operationCount() != before {
 				t.Error("activity that did not change was persisted again")
 			}
@@ -243,7 +243,7 @@ func TestOverrideScalesUpAndDownAndExpires(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			for range 5 {
 				fx.setOverride("hello", 3, 20*time.Second)
 				fx.waitUntil("three replicas", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 3 })
@@ -276,7 +276,7 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 			fx.scalerController.NotifyDemandChanged()
 		}
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			reportDemand(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
 			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool {
 				return fx.requestedReplicas("hello") == 1
@@ -306,7 +306,7 @@ func TestQueuedCallsWakeWithoutTheBus(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			fx.queue.mu.Lock()
 			fx.queue.demand = &wire.DemandReport{
 				Term:      1,
@@ -329,12 +329,12 @@ func TestEmptyQueueIsPolledOnlyAfterDemandSignal(t *testing.T) {
 		fx.scalerController.MayHaveQueuedCalls = mayHaveDemand
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(11 * time.Second)
+			synctest.Sleep(11 * time.Second)
 			fx.queue.mu.Lock()
 			calls := &wire.FunctionDemand{Function: "hello", Queued: 1}
 			fx.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{calls}}
 			fx.queue.mu.Unlock()
-			fx.sleep(3 * time.Second)
+			synctest.Sleep(3 * time.Second)
 			if fx.requestedReplicas("hello") != 0 {
 				fx.t.Error("the empty queue is read each second")
 			}
@@ -447,19 +447,19 @@ func TestDeletedFunctionGetsTombstone(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.orchestrator.AddFunction("other", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.orchestrator.RemoveFunction("hello")
 			fx.waitUntil("published as deleted", 100*time.Millisecond, func() bool {
 				return fx.lastRecord("hello").GetDeleted()
 			})
-			fx.sleep(2 * time.Second)
+			synctest.Sleep(2 * time.Second)
 			fx.mu.Lock()
 			count := fx.digests[len(fx.digests)-1].GetCount()
 			fx.mu.Unlock()
 			if count != 2 {
 				t.Errorf("the digest counts %d records, want the deletion too", count)
 			}
-			fx.sleep(wire.DeletionRetention + 2*time.Second)
+			synctest.Sleep(wire.DeletionRetention + 2*time.Second)
 			fx.mu.Lock()
 			count = fx.digests[len(fx.digests)-1].GetCount()
 			fx.mu.Unlock()
@@ -477,13 +477,13 @@ func TestRecordsDoNotChangeWithTheNumberOfCalls(t *testing.T) {
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			fx.mu.Lock()
 			before := len(fx.records)
 			fx.mu.Unlock()
 			for n := range 20 {
 				fx.edges[0].addCalls("hello", "hello-0", n+1)
-				fx.sleep(time.Second)
+				synctest.Sleep(time.Second)
 			}
 			synctest.Wait()
 			fx.mu.Lock()

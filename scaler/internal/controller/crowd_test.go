@@ -163,8 +163,7 @@ func TestBenchFlashCrowd(t *testing.T) {
 			term.queueState = queueState{readAt: now}
 			term.handlePendingResults()
 			term.reconcile(t.Context(), now, sequence == 1)
-			time.Sleep(passInterval)
-			synctest.Wait()
+			synctest.Sleep(passInterval)
 		}
 		term.handlePendingResults()
 		reportCrowdResults(t, driver, startedAt.Add(crowdStart), startedAt.Add(crowdEnd), names, replicasNeeded)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
@@ -52,7 +53,7 @@ func runWithOneReplica(t *testing.T, body func(*fixture, *scriptedChecker)) {
 		fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		fx.scaleDirectly("f", 1)
 	}, func(fx *fixture, checker *scriptedChecker) {
-		fx.sleep(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		body(fx, checker)
 	})
 }
@@ -96,7 +97,7 @@ func TestRestartCutsRequestAtItsTimeoutAndReportsIt(t *testing.T) {
 func TestPauseAwaitsAsyncCallsUnlessItHasATimeout(t *testing.T) {
 	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
 		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1})
-		fx.sleep(15 * time.Second)
+		synctest.Sleep(15 * time.Second)
 		fx.applyOverrideOp(hold.PauseOp("f"))
 		isStopped := func() bool { return fx.requestedReplicas("f") == 0 }
 		fx.assertNever("stopped", 6*time.Minute, isStopped)
@@ -173,10 +174,10 @@ func TestNewLeaderContinuesRestartAndPauseWithTheirTimeout(t *testing.T) {
 			fx.scaleDirectly("f", 1)
 			old := fx.replicaInstances("f")[0]
 			_ = fx.runAsLeader(1, func() {
-				fx.sleep(6 * time.Second)
+				synctest.Sleep(6 * time.Second)
 				fx.edges[0].addCalls("f", "f-0", 1)
 				fx.restartOrPause(command, new(time.Minute))
-				fx.sleep(20 * time.Second)
+				synctest.Sleep(20 * time.Second)
 				if got := fx.lastRecord("f").GetLongestDrainMs(); got != 60_000 {
 					t.Errorf("%s: the edges are told of a limit of %d ms", command, got)
 				}
@@ -197,7 +198,7 @@ func TestRollingRestartAwaitsCallbacksOfEachReplica(t *testing.T) {
 	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
 		fx.setOverride("f", 2, time.Hour)
 		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1, WorkingReplicas: []string{"f-1"}})
-		fx.sleep(15 * time.Second)
+		synctest.Sleep(15 * time.Second)
 		old := fx.replicaInstances("f")
 		isReplaced := func(i int) func() bool {
 			return func() bool { return !slices.Contains(fx.replicaInstances("f"), old[i]) }
@@ -229,7 +230,7 @@ func TestRepeatedCommandKeepsItsTimeout(t *testing.T) {
 				old := fx.replicaInstances("f")[0]
 				fx.edges[0].addCalls("f", "f-0", 1)
 				fx.restartOrPause(c.first, new(time.Minute))
-				fx.sleep(20 * time.Second)
+				synctest.Sleep(20 * time.Second)
 				fx.restartOrPause(c.second, c.timeout)
 				elapsed := fx.waitUntil("stopped", time.Hour, func() bool {
 					return !slices.Contains(fx.replicaInstances("f"), old)
@@ -247,7 +248,7 @@ func TestStopDoesNotAwaitCallbackOfEndedProcess(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
 				fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 2, Abandoned: 1})
-				fx.sleep(15 * time.Second)
+				synctest.Sleep(15 * time.Second)
 				old := fx.replicaInstances("f")[0]
 				isStopped := func() bool { return !slices.Contains(fx.replicaInstances("f"), old) }
 				fx.restartOrPause(command, nil)
@@ -265,11 +266,11 @@ func TestStopDoesNotAwaitCallbackOfEndedProcess(t *testing.T) {
 func TestPauseDuringARestartGetsItsOwnTimeout(t *testing.T) {
 	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
 		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1})
-		fx.sleep(15 * time.Second)
+		synctest.Sleep(15 * time.Second)
 		old := fx.replicaInstances("f")[0]
 		isStopped := func() bool { return !slices.Contains(fx.replicaInstances("f"), old) }
 		fx.restartOrPause("restart", nil)
-		fx.sleep(2 * time.Minute)
+		synctest.Sleep(2 * time.Minute)
 		fx.restartOrPause("pause", new(time.Minute))
 		fx.waitUntil("calls are refused", time.Second, func() bool { return fx.lastRecord("f").GetPausedBy() == "f" })
 		fx.assertNever("stopped", 58*time.Second, isStopped)
@@ -283,9 +284,9 @@ func TestRestartWithATimeoutHoldsCallsUnderANewLeader(t *testing.T) {
 		fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		fx.scaleDirectly("f", 1)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.restartOrPause("restart", new(30*time.Second))
-			fx.sleep(100 * time.Millisecond)
+			synctest.Sleep(100 * time.Millisecond)
 			fx.expectRecordStays("f", "0 DRAINING", 3*time.Second)
 			if requests := fx.orchestrator.RequestLog(); len(requests) > 1 {
 				t.Errorf("the new leader has stopped a replica in its first seconds: %q", requests)
@@ -302,9 +303,9 @@ func TestRestartTimeoutWaitsWhileNothingMayScaleDown(t *testing.T) {
 		fx.scaleDirectly("f", 1)
 		old := fx.replicaInstances("f")[0]
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.expireEdge(twoEdges[1])
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.restartOrPause("restart", new(30*time.Second))
 			fx.expectRecordStays("f", "1 READY", 58*time.Second)
 			fx.edges[0].addCalls("f", "f-0", 1)

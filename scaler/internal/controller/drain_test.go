@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -17,7 +18,7 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 			fx.edges[0].addCalls("hello", "hello-0", 3) // has the most calls, so it stays
 			fx.edges[1].addCalls("hello", "hello-1", 2)
 			fx.edges[1].addCalls("hello", "hello-2", 1)
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.setOverride("hello", 1, time.Hour)
 			fx.waitUntil("victims draining", time.Second, func() bool {
 				return fx.recordSummary("hello") == "1 READY DRAINING DRAINING"
@@ -54,7 +55,7 @@ func TestOperatorScaleDownEndsAtDrainTimeout(t *testing.T) {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 2)
 			fx.edges[0].addCalls("hello", "hello-1", 1)
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.setOverride("hello", 1, time.Hour)
 			elapsed := fx.waitUntil("stopped despite its open call", 400*time.Second, func() bool {
 				return fx.requestedReplicas("hello") == 1
@@ -72,7 +73,7 @@ func TestCallCancelsDrain(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true) // the edge stops routing but does not say so, so the drain waits
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
@@ -95,7 +96,7 @@ func TestWakeCancelsDrain(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true)
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })

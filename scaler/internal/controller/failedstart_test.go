@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -13,7 +14,7 @@ func (fx *fixture) startUnready(causes ...function.Cause) {
 	fx.orchestrator.StartupDelay = time.Hour
 	fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "5"})
 	fx.orchestrator.EditWorkload("f", func(w *orchestrator.Workload) { w.StartTimeout = 30 * time.Second })
-	fx.sleep(10 * time.Second)
+	synctest.Sleep(10 * time.Second)
 	fx.requestReplica()
 	for _, cause := range causes {
 		fx.orchestrator.EditWorkload("f", func(w *orchestrator.Workload) {
@@ -26,14 +27,14 @@ func (fx *fixture) startUnready(causes ...function.Cause) {
 				r.Phase = orchestrator.Pending
 			}
 		})
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 	}
 }
 
 func (fx *fixture) expectFailedStartOnceAsleep(want function.Cause) {
 	fx.t.Helper()
 	fx.waitUntil("asleep", time.Minute, func() bool { return fx.requestedReplicas("f") == 0 })
-	fx.sleep(5 * time.Second)
+	synctest.Sleep(5 * time.Second)
 	got := fx.explain("f").LastFailedStart
 	if published := fx.lastRecord("f").GetLastFailedStart().View(); got.Cause != want || published != got {
 		fx.t.Errorf("explained %+v and published %+v, want %q", got, published, want)
@@ -96,7 +97,7 @@ func TestOtherEndsAreNoFailedStart(t *testing.T) {
 				{Name: "f-0", Phase: orchestrator.Pending, Cause: function.CauseCrashed, CrashCount: 1},
 			} {
 				fx.orchestrator.EditWorkload("f", func(w *orchestrator.Workload) { w.Replicas[0] = r })
-				fx.sleep(time.Second)
+				synctest.Sleep(time.Second)
 			}
 			fx.setOverride("f", 0, time.Minute)
 		},

@@ -131,12 +131,6 @@ func (fx *fixture) sendFullReports() {
 	}
 }
 
-// sleep advances the fake clock and waits for all goroutines to block.
-func (fx *fixture) sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 // waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
 // after timeout.
 func (fx *fixture) waitUntil(description string, timeout time.Duration, cond func() bool) time.Duration {
@@ -146,7 +140,7 @@ func (fx *fixture) waitUntil(description string, timeout time.Duration, cond fun
 		if time.Since(startedAt) > timeout {
 			fx.t.Fatalf("%s: not within %s; requests so far %v", description, timeout, fx.orchestrator.RequestLog())
 		}
-		fx.sleep(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 	}
 	return time.Since(startedAt)
 }
@@ -158,7 +152,7 @@ func (fx *fixture) assertNever(description string, duration time.Duration, cond 
 		if cond() {
 			fx.t.Fatalf("%s, after %s; requests %v", description, time.Since(startedAt), fx.orchestrator.RequestLog())
 		}
-		fx.sleep(50 * time.Millisecond)
+		synctest.Sleep(50 * time.Millisecond)
 	}
 }
 
@@ -199,7 +193,7 @@ func (fx *fixture) scaleDirectly(name string, replicas int) {
 		orchestrator.ScaleRequest{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.sleep(fx.orchestrator.StartupDelay)
+	synctest.Sleep(fx.orchestrator.StartupDelay)
 }
 
 func (fx *fixture) explain(name string) *procstatus.Explanation {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -28,16 +29,16 @@ func TestExplanationsMatchGoldenFile(t *testing.T) {
 		fx.scaleDirectly("api", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6300 * time.Millisecond)
+			synctest.Sleep(6300 * time.Millisecond)
 			record("asleep", "asleep")
 			record("invalid annotation", "broken")
 			record("idle", "api")
 			fx.edges[0].addCalls("api", "api-0", 1)
 			fx.setOverride("api", 1, time.Minute)
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			record("scaled by an operator", "api")
 			fx.requestRestart("api", "")
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			record("restarting", "api")
 		})
 	})

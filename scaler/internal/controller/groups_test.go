@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
@@ -23,7 +24,7 @@ func runWithGroup(t *testing.T, extra map[string]string, body func(fx *fixture))
 		fx.orchestrator.AddFunction("a", annotations)
 		fx.orchestrator.AddFunction("b", annotations)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			body(fx)
 		})
 	})
@@ -160,7 +161,7 @@ func TestMemberWithExternalAutoscalerIsInvalid(t *testing.T) {
 			w.ExternalAutoscaler = "HorizontalPodAutoscaler a"
 			w.AutoscalerMinReplicas = 1
 		})
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		const want = "HorizontalPodAutoscaler a scales it; remove that autoscaler"
 		if problems := fx.explain("a").Problems; len(problems) != 1 || !strings.Contains(problems[0], want) {
 			t.Errorf("problems of a = %q, want one that contains %q", problems, want)
@@ -219,7 +220,7 @@ func TestHolderWaitsForCallsOfItsDependents(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		fx.orchestrator.AddFunction("api", map[string]string{"SlimFaas/DependsOn": "a"})
 		fx.orchestrator.AddFunction("web", map[string]string{"SlimFaas/DependsOn": "api"})
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.call("web")
 		fx.edges[1].addCalls("web", "web-0", 1)
 		fx.edges[0].addWaitingCalls("b", 1)
@@ -240,7 +241,7 @@ func TestFunctionThatNeedsTwoMembersIsInvalid(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		fx.orchestrator.AddFunction("api", map[string]string{"SlimFaas/DependsOn": "a"})
 		fx.orchestrator.AddFunction("web", map[string]string{"SlimFaas/DependsOn": "api,b"})
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		if problems := fx.explain("web").Problems; len(problems) != 1 || !strings.Contains(problems[0], "b and a") {
 			t.Errorf("problems of web = %q, want one that contains %q", problems, "b and a")
 		}

@@ -3,6 +3,7 @@ package controller_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -10,7 +11,7 @@ func TestWaitingMemberSaysWhatItWaitsFor(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
 		check := func(want string) {
 			fx.t.Helper()
-			fx.sleep(25 * time.Second)
+			synctest.Sleep(25 * time.Second)
 			explained := strings.Join(fx.explain("b").WaitingFor, ", ")
 			if noted := fx.scalerController.GroupWaits(fx.t.Context())["b"]; explained != want || noted != want {
 				fx.t.Errorf("explain has %q and doctor %q, want %q", explained, noted, want)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
@@ -73,7 +74,7 @@ func TestWorkStartedByLastCallOfDependentKeepsHolder(t *testing.T) {
 				fx.edges[0].addCalls("ui", "ui-0", 1)
 				fx.edges[0].addWaitingCalls("b", 1)
 				fx.waitUntil("new calls to ui wait", 21*time.Second, fx.holdsCalls("ui"))
-				fx.sleep(2 * time.Second) // between two periodic checks
+				synctest.Sleep(2 * time.Second) // between two periodic checks
 				checker.set(decide.IdleBusy, replica)
 				fx.edges[0].addCalls("ui", "ui-0", -1)
 				fx.assertNever("a stops", time.Minute, func() bool { return !fx.isRequested("a")() })

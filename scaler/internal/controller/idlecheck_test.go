@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
@@ -78,7 +79,7 @@ func runWithChecker(t *testing.T, setUp func(*fixture), test func(*fixture, *scr
 		setUp(fx)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			test(fx, checker)
 		})
 	})
@@ -102,7 +103,7 @@ func TestBusyFunctionStaysAwakeWithItsDependency(t *testing.T) {
 		fx.addCheckedFunction("f", 1, map[string]string{"SlimFaas/DependsOn": "db"})
 	}, func(fx *fixture, checker *scriptedChecker) {
 		checker.set(decide.IdleBusy, "f-0")
-		fx.sleep(8 * time.Second)
+		synctest.Sleep(8 * time.Second)
 		if checks, _ := checker.observed(); checks > 0 {
 			t.Errorf("%d checks before the idle timeout", checks)
 		}
@@ -116,7 +117,7 @@ func TestBusyFunctionStaysAwakeWithItsDependency(t *testing.T) {
 		fx.waitForRequested("f", 0, 6*time.Second)
 		fx.waitForRequested("db", 0, 15*time.Second)
 		checks, _ = checker.observed()
-		fx.sleep(time.Minute)
+		synctest.Sleep(time.Minute)
 		if later, _ := checker.observed(); later != checks {
 			t.Errorf("%d checks while asleep", later-checks)
 		}
@@ -168,7 +169,7 @@ func TestOnlyIdleReplicasStopAfterTheIdleTimeout(t *testing.T) {
 	runWithChecker(t, func(fx *fixture) { fx.addCheckedFunction("f", 3, nil) }, func(fx *fixture, checker *scriptedChecker) {
 		checker.set(decide.IdleBusy, "f-2")
 		fx.waitForRequested("f", 1, 15*time.Second)
-		fx.sleep(time.Minute)
+		synctest.Sleep(time.Minute)
 		if replicas := fx.orchestrator.Get("f").Replicas; len(replicas) != 1 || replicas[0].Name != "f-2" {
 			t.Errorf("left with %+v, want f-2", replicas)
 		}
@@ -208,7 +209,7 @@ func TestSleepRequestAwaitsTheIdleCheckUnlessForced(t *testing.T) {
 func TestPauseAndRestartSkipTheIdleCheck(t *testing.T) {
 	runWithChecker(t, oneCheckedReplica, func(fx *fixture, checker *scriptedChecker) {
 		checker.set(decide.IdleBusy, "f-0", "f-1")
-		fx.sleep(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		fx.requestRestart("f", "")
 		fx.waitUntil("the restart stops it", time.Second, func() bool {
 			return slices.Contains(fx.orchestrator.RequestLog(), "scale f 0 [f-0]")
@@ -226,7 +227,7 @@ func TestCPUBelowWithoutAMeterKeepsTheFunctionAwake(t *testing.T) {
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
 		fx.addCheckedFunction("f", 1, map[string]string{"SlimFaas/IdleCheck": `{"cpuBelow": "5%", "maxDelay": 1}`})
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.expectRecordStays("f", "1 READY", time.Minute)
 			if e := fx.explain("f"); !strings.Contains(e.Reason, "not supported") ||
 				!slices.Contains(e.Warnings, function.CPUBelowWarning) ||

@@ -3,6 +3,7 @@ package controller_test
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -16,7 +17,7 @@ func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", nil)
 		fx.blockJobRecords = make(chan struct{})
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			var callers sync.WaitGroup
 			callers.Go(func() {
 				runs := []*wire.Replica{{Name: "run"}}
@@ -24,9 +25,9 @@ func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			fx.sleep(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 			fx.setOverride("hello", 3, time.Minute)
-			fx.sleep(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 			for range 50 {
 				callers.Go(func() {
 					if e, _, err := fx.scalerController.Explain(fx.t.Context(), "hello"); err != nil || e.DecidedReplicas != 3 {
@@ -34,7 +35,7 @@ func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 					}
 				})
 			}
-			fx.sleep(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 			passesBefore := fx.scalerController.Totals().Passes
 			close(fx.blockJobRecords)
 			callers.Wait()

@@ -3,6 +3,7 @@ package controller_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -25,7 +26,7 @@ func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 			fx.waitUntil("ready", time.Minute, func() bool { return fx.recordSummary("db") == "2 READY READY" })
 			fx.applyOverrideOp(hold.PauseOp("db"))
 			fx.waitUntil("stopped", time.Minute, func() bool { return fx.explain("db").Pause.Stopped })
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			if _, err := fx.orchestrator.Wake(fx.t.Context(), "db", "", 1); err != nil {
 				t.Error(err)
 			}
@@ -81,7 +82,7 @@ func TestCallsWaitingForPausedFunctionAreNotSavedAsActivity(t *testing.T) {
 		}
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			before := fx.queue.operationCount()
 			fx.assertNever("activity is saved", time.Minute, func() bool { return fx.queue.operationCount() > before })
 		})
@@ -106,7 +107,7 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 			fx.orchestrator.AddFunction("db", nil)
 			prepare(fx)
 			_ = fx.runAsLeader(1, func() {
-				fx.sleep(time.Second)
+				synctest.Sleep(time.Second)
 				refusal, err := fx.scalerController.CheckPause(fx.t.Context(), "db")
 				if err != nil || !strings.Contains(refusal, wantRefusal) || wantRefusal == "" && refusal != "" {
 					t.Errorf("want %q, got %q, %v", wantRefusal, refusal, err)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -28,7 +29,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 				fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = protectionReason })
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
-					fx.sleep(time.Second)
+					synctest.Sleep(time.Second)
 					if record := fx.lastRecord("db"); record.GetIdle() {
 						t.Errorf("announced as about to sleep: %v", record)
 					}
@@ -84,7 +85,7 @@ func TestUnreachableFunctionIsNotSaidToWakeOnCalls(t *testing.T) {
 		fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.UnreachableReason = "it is remote" })
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			if e := fx.explain("db"); !strings.HasPrefix(e.WhatWouldChangeIt, "wakes with a function") {
 				t.Errorf("explained as %+v", e)
 			}

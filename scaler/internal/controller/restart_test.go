@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -32,7 +33,7 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			oldInstances := fx.replicaInstances("hello")
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.requestRestart("hello", "")
@@ -67,7 +68,7 @@ func TestRestartIsRolling(t *testing.T) {
 		fx.scaleDirectly("hello", 8)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.requestRestart("asleep", "")
 			fx.requestRestart("broken", "invalid annotations")
 			oldInstances := fx.replicaInstances("hello")
@@ -104,7 +105,7 @@ func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 		fx.scaleDirectly("hello", 4)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			oldInstances := fx.replicaInstances("hello")
 			fx.requestRestart("hello", "")
 			fx.waitUntil("all replicas replaced", time.Minute, func() bool { return !fx.explain("hello").Restarting })
@@ -125,7 +126,7 @@ func TestRestartOutlastsACancelledSleep(t *testing.T) {
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(9 * time.Second)
+			synctest.Sleep(9 * time.Second)
 			old := fx.replicaInstances("hello")
 			setMuted := func(muted bool) {
 				fx.edges[0].mu.Lock()
@@ -134,12 +135,12 @@ func TestRestartOutlastsACancelledSleep(t *testing.T) {
 			}
 			setMuted(true) // keeps the drain waiting while the idle timeout passes
 			fx.requestRestart("hello", "")
-			fx.sleep(3 * time.Second)
+			synctest.Sleep(3 * time.Second)
 			if e := fx.explain("hello"); !e.Restarting || strings.Contains(e.Reason, "restarting") {
 				t.Errorf("want a restart that waits for the sleep, got %+v", e)
 			}
 			fx.edges[1].addWaitingCalls("hello", 1)
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			setMuted(false)
 			fx.sendFullReports()
 			fx.waitUntil("replica replaced", time.Minute, func() bool {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -21,7 +22,7 @@ func runWithRollout(t *testing.T, annotations map[string]string, body func(fx *f
 		fx.orchestrator.AddFunction("api", annotations)
 		fx.scaleDirectly("api", 1)
 	}, func(fx *fixture, _ *scriptedChecker) {
-		fx.sleep(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		old := fx.replicaInstances("api")[0]
 		body(fx, func() bool { return !slices.Contains(fx.replicaInstances("api"), old) })
 	})
@@ -35,7 +36,7 @@ func (fx *fixture) setRolloutPod(pod orchestrator.Replica) {
 		w.HasOnlyOldReady = pod.Phase != orchestrator.Ready && !pod.Unschedulable
 		w.StayAwakeReason = "its rollout is unfinished"
 	})
-	fx.sleep(time.Second)
+	synctest.Sleep(time.Second)
 }
 
 var missingImagePod = orchestrator.Replica{
@@ -76,7 +77,7 @@ func TestRestartFailsWithAStuckRolloutAndKeepsItsOldPod(t *testing.T) {
 				fx.setRolloutPod(c.pod)
 				fx.setOperatorTimeout("api", drain.Restart, new(30*time.Second))
 				fx.requestRestart("api", "")
-				fx.sleep(c.after + 2*time.Second)
+				synctest.Sleep(c.after + 2*time.Second)
 				got := fx.expectRestart(procstatus.RestartFailed, c.cause)
 				for _, want := range []string{c.want, "`kubectl rollout undo deployment/api -n shop`", "`slimfaas sleep api`"} {
 					if !strings.Contains(got.Detail, want) {
@@ -137,7 +138,7 @@ func TestOldPodOfARolloutCanStillBeStopped(t *testing.T) {
 		"sleep during the wait": func(fx *fixture) {
 			fx.setRolloutPod(orchestrator.Replica{Phase: orchestrator.Starting})
 			fx.requestRestart("api", "")
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.setOverride("api", 0, 10*time.Second)
 		},
 	} {
@@ -157,7 +158,7 @@ func TestRestartThatCannotStopItsOnlyPodKeepsItServing(t *testing.T) {
 			runWithRollout(t, nil, func(fx *fixture, isStopped func() bool) {
 				fx.orchestrator.DenyScaleDowns(fmt.Errorf("%w: denied by no-zero", kind))
 				fx.requestRestart("api", "")
-				fx.sleep(2 * time.Second)
+				synctest.Sleep(2 * time.Second)
 				if got := fx.explain("api").WaitingFor; !strings.Contains(strings.Join(got, ""), "no-zero") {
 					t.Errorf("WaitingFor = %q, want it to name the policy", got)
 				}
@@ -178,10 +179,10 @@ func TestRestartOutlastsBriefDenial(t *testing.T) {
 	runWithRollout(t, nil, func(fx *fixture, isStopped func() bool) {
 		fx.orchestrator.DenyScaleDowns(orchestrator.ErrRefused)
 		fx.requestRestart("api", "")
-		fx.sleep(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		fx.orchestrator.DenyScaleDowns(nil)
 		fx.waitUntil("the old pod stops", 5*time.Second, isStopped)
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectRestart(procstatus.RestartSucceeded, "")
 	})
 }

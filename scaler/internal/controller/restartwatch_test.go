@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -20,9 +21,9 @@ func runRestart(fx *fixture, replicas int, body func()) {
 	fx.orchestrator.StartupDelay = time.Hour
 	_ = fx.runAsLeader(1, func() {
 		fx.sendFullReports()
-		fx.sleep(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		fx.requestRestart("api", "")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectRestart(procstatus.RestartRunning, "")
 		body()
 	})
@@ -51,7 +52,7 @@ func (fx *fixture) setNewestReplica(phase orchestrator.Phase, cause function.Cau
 			r.IncarnationID = ""
 		}
 	})
-	fx.sleep(5 * time.Second)
+	synctest.Sleep(5 * time.Second)
 }
 
 func TestRestartFailsAndKeepsOldReplicas(t *testing.T) {
@@ -70,7 +71,7 @@ func TestRestartFailsAndKeepsOldReplicas(t *testing.T) {
 							t.Errorf("%+v with the replicas %s", got, fx.recordSummary("api"))
 						}
 						fx.requestRestart("api", "")
-						fx.sleep(time.Second)
+						synctest.Sleep(time.Second)
 						fx.expectRestart(procstatus.RestartRunning, "")
 					}
 				})
@@ -98,14 +99,14 @@ func TestRestartWaitsForStartTimeoutDespiteIdleTimeout(t *testing.T) {
 			runRestart(fx, 2, func() {
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.StartTimeout = timeout })
 				fx.setNewestReplica(orchestrator.Starting, function.CausePortClosed, 0)
-				fx.sleep(cmp.Or(timeout, 10*time.Minute) - 10*time.Second)
+				synctest.Sleep(cmp.Or(timeout, 10*time.Minute) - 10*time.Second)
 				fx.expectRestart(procstatus.RestartRunning, function.CausePortClosed)
-				fx.sleep(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				got := fx.expectRestart(procstatus.RestartFailed, function.CauseStartTimeout)
 				if !strings.HasSuffix(got.Detail, "api-1: PortClosed") {
 					t.Errorf("the reason is %q", got.Detail)
 				}
-				fx.sleep(2 * time.Minute)
+				synctest.Sleep(2 * time.Minute)
 				if fx.requestedReplicas("api") != 0 {
 					t.Error("the failed restart keeps the function awake")
 				}
@@ -122,7 +123,7 @@ func TestNextLeaderWaitsForTheNewReplica(t *testing.T) {
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.lastRecord("api").GetVersion()}}
 		fx.resetScaler()
 		_ = fx.runAsLeader(2, func() {
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.expectRestart(procstatus.RestartRunning, "")
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 3)
 			fx.expectRestart(procstatus.RestartFailed, function.CauseCrashed)
@@ -140,10 +141,10 @@ func TestReplicaThatCrashesDuringItsDrainIsStillReplacedFirst(t *testing.T) {
 			healthy := fx.replicaInstances("api")[0]
 			fx.edges[0].addCalls("api", "api-1", 1)
 			fx.requestRestart("api", "")
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 5)
 			fx.edges[0].addCalls("api", "api-1", -1)
-			fx.sleep(5 * time.Second)
+			synctest.Sleep(5 * time.Second)
 			fx.expectRestart(procstatus.RestartRunning, "")
 			if !slices.Contains(fx.replicaInstances("api"), healthy) {
 				t.Errorf("the healthy replica was stopped: %q", fx.orchestrator.RequestLog())
@@ -163,7 +164,7 @@ func TestRestartCountsCrashesThatTheDriverDoesNot(t *testing.T) {
 					w.Replicas = slices.Clone(w.Replicas)
 					w.Replicas[0].IncarnationID = id
 				})
-				fx.sleep(time.Second)
+				synctest.Sleep(time.Second)
 			}
 			fx.expectRestart(procstatus.RestartFailed, function.CauseCrashed)
 		})
@@ -175,7 +176,7 @@ func TestRestartEndsAtZeroReplicas(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		runRestart(fx, 1, func() {
 			fx.setOverride("api", 0, time.Minute)
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			fx.expectRestart(procstatus.RestartSucceeded, "")
 		})
 	})
@@ -186,7 +187,7 @@ func TestRestartEndsAtZeroReplicas(t *testing.T) {
 				w.Replicas = nil
 				w.RanToCompletion = true
 			})
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.expectRestart(procstatus.RestartFailed, function.CauseOther)
 		})
 	})
@@ -203,7 +204,7 @@ func TestRestartDoesNotSucceedWithPodsOfTheOldVersion(t *testing.T) {
 					t.Errorf("the progress is %+v", got)
 				}
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.HasOnlyOldReady = !rolloutFinishes })
-				fx.sleep(10 * time.Minute)
+				synctest.Sleep(10 * time.Minute)
 				if rolloutFinishes {
 					fx.expectRestart(procstatus.RestartSucceeded, "")
 				} else {

@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/hold"
@@ -31,12 +32,12 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 				fx.orchestrator.AddFunction("hello", nil)
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
-					fx.sleep(6 * time.Second)
+					synctest.Sleep(6 * time.Second)
 					command(fx)
 					fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 					wakesBefore := fx.waker.RequestCount()
 					fx.setOverride("hello", 0, 10*time.Second)
-					fx.sleep(30 * time.Second)
+					synctest.Sleep(30 * time.Second)
 					if n := fx.waker.RequestCount() - wakesBefore; n != 0 || fx.requestedReplicas("hello") != 0 {
 						t.Errorf("%d starts after sleep, %d replicas", n, fx.requestedReplicas("hello"))
 					}
@@ -53,7 +54,7 @@ func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "store"})
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(6 * time.Second)
+			synctest.Sleep(6 * time.Second)
 			fx.waker.WakeNow([]string{"shop"})
 			fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
 			fx.setOverride("shop", 0, 10*time.Second)
@@ -86,7 +87,7 @@ func runWithIdleTimeout(t *testing.T, body func(fx *fixture, isAsleep func() boo
 		})
 		fx.scaleDirectly("f", 1)
 	}, func(fx *fixture, _ *scriptedChecker) {
-		fx.sleep(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		body(fx, func() bool { return fx.requestedReplicas("f") == 0 })
 	})
 }
@@ -97,7 +98,7 @@ func TestSleepLastsUntilTheNextCallOrWake(t *testing.T) {
 		"dependent": func(fx *fixture) { fx.waker.WakeNow([]string{"ui"}) },
 		"async call": func(fx *fixture) {
 			fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Queued: 1})
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f"})
 		},
 	} {
@@ -120,7 +121,7 @@ func TestWorkFromBeforeOnlyDelaysASleep(t *testing.T) {
 			fx.waker.WakeNow([]string{"f"})
 			fx.waitUntil("ready", time.Second, fx.isReady("f"))
 			fx.edges[0].addCalls("f", "f-0", 1)
-			fx.sleep(100 * time.Millisecond)
+			synctest.Sleep(100 * time.Millisecond)
 			fx.putToSleep()
 			fx.assertNever("asleep during the call", 4*time.Second, isAsleep)
 			fx.edges[0].addCalls("f", "f-0", -1)

@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -26,14 +27,14 @@ func TestReplicaStartedWhileScalerWasDownGetsItsIdleTimeout(t *testing.T) {
 				}
 				fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "60"})
 				fx.scaleDirectly("hello", 1)
-				fx.sleep(time.Second)
+				synctest.Sleep(time.Second)
 				setStart(time.Now().Add(-c.startedAgo))
 				fx.queue.lastActiveAt["hello"] = time.Now().Add(-2 * time.Hour)
 				fx.resetScaler()
 				scalerStartedAt := time.Now()
 				_ = fx.runAsLeader(1, func() {
 					if c.crashes {
-						fx.sleep(30 * time.Second)
+						synctest.Sleep(30 * time.Second)
 						setStart(time.Now())
 					}
 					fx.waitUntil("asleep", 2*time.Minute, func() bool { return fx.requestedReplicas("hello") == 0 })
@@ -69,16 +70,16 @@ func TestWakeOutlastsSlowDependencies(t *testing.T) {
 				})
 				fx.scaleDirectly("db", 1)
 				_ = fx.runAsLeader(1, func() {
-					fx.sleep(10 * time.Second)
+					synctest.Sleep(10 * time.Second)
 					setPhase(orchestrator.NotReady)
-					fx.sleep(time.Second)
+					synctest.Sleep(time.Second)
 					fx.waker.WakeNow([]string{"front"})
 					fx.scalerController.NotifyDemandChanged()
-					fx.sleep(10 * time.Second)
+					synctest.Sleep(10 * time.Second)
 					c.intervene(fx)
-					fx.sleep(c.readyAfter)
+					synctest.Sleep(c.readyAfter)
 					setPhase(orchestrator.Ready)
-					fx.sleep(2 * time.Second)
+					synctest.Sleep(2 * time.Second)
 					if hasStarted := fx.requestedReplicas("front") == 1; hasStarted != c.wantStart {
 						t.Errorf("it has started: %t, want %t", hasStarted, c.wantStart)
 					}

@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -18,7 +19,7 @@ func (fx *fixture) alertingPeriod(steps map[time.Duration]func(*fixture)) (from,
 		if step := steps[elapsed]; step != nil {
 			step(fx)
 		}
-		fx.sleep(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		duration, _ := fx.scalerController.FunctionMetrics()[0].FailedStartDuration(time.Now())
 		if duration > startAlertThreshold {
 			if from == 0 {
@@ -26,7 +27,7 @@ func (fx *fixture) alertingPeriod(steps map[time.Duration]func(*fixture)) (from,
 			}
 			until = elapsed + 10*time.Second
 		}
-		fx.sleep(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 	}
 	return from, until
 }
@@ -121,7 +122,7 @@ func TestFailedStartMetric(t *testing.T) {
 				_ = fx.runAsLeader(1, func() {
 					fx.orchestrator.StartupDelay = time.Hour
 					fx.orchestrator.AddFunction("f", c.annotations)
-					fx.sleep(10 * time.Second)
+					synctest.Sleep(10 * time.Second)
 					fx.requestReplica()
 					from, until := fx.alertingPeriod(c.steps)
 					if from != c.wantFrom || until != c.wantUntil {

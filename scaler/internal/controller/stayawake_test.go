@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -34,7 +35,7 @@ func TestStayAwakeReasonSuspendsOnlyTheIdleTimeout(t *testing.T) {
 				fx.orchestrator.EditWorkload("f", func(w *orchestrator.Workload) { w.StayAwakeReason = reason })
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
-					fx.sleep(time.Second)
+					synctest.Sleep(time.Second)
 					fx.expectRecordStays("f", "1 READY", 20*time.Second)
 					if got := fx.explain("f").Reason; got != reason || fx.lastRecord("f").GetIdle() {
 						t.Errorf("explained as %q, with the record %v", got, fx.lastRecord("f"))

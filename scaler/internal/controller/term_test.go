@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -83,10 +84,10 @@ func TestFailoverKeepsActiveFunctionAwake(t *testing.T) {
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(8 * time.Second)
+			synctest.Sleep(8 * time.Second)
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.edges[0].addCalls("hello", "hello-0", -1)
-			fx.sleep(6 * time.Second) // the activity was persisted meanwhile
+			synctest.Sleep(6 * time.Second) // the activity was persisted meanwhile
 		})
 		fx.edges[0].clearActivity() // as if the edge had restarted
 		fx.resetScaler()
@@ -106,7 +107,7 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 2)
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true)
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING DRAINING" })
@@ -140,7 +141,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 		}
 		err := fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.sleep(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 			if fx.scalerController.Epoch() != 0 {
 				t.Error("it still leads")
 			}
@@ -158,7 +159,7 @@ func TestDigestIsPublishedEverySecond(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, nil, func(fx *fixture) {
 		_ = fx.runAsLeader(41, func() {
-			fx.sleep(10*time.Second + 500*time.Millisecond)
+			synctest.Sleep(10*time.Second + 500*time.Millisecond)
 			fx.mu.Lock()
 			defer fx.mu.Unlock()
 			if n := len(fx.digests); n < 10 || n > 12 {
@@ -181,7 +182,7 @@ func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 		hostAnnotation := map[string]string{"SlimFaas/Host": "shop.example.com"}
 		fx.orchestrator.AddFunction("shop", hostAnnotation)
 		fx.orchestrator.EditWorkload("shop", func(o *orchestrator.Workload) { o.CreatedAt = time.Now() })
-		_ = fx.runAsLeader(1, func() { fx.sleep(time.Second) })
+		_ = fx.runAsLeader(1, func() { synctest.Sleep(time.Second) })
 
 		fx.orchestrator.AddFunction("older", hostAnnotation)
 		fx.orchestrator.EditWorkload("older", func(o *orchestrator.Workload) { o.CreatedAt = time.Now().Add(-time.Hour) })
@@ -189,7 +190,7 @@ func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
 		fx.mu.Unlock()
 		fx.resetScaler()
-		_ = fx.runAsLeader(2, func() { fx.sleep(time.Second) })
+		_ = fx.runAsLeader(2, func() { synctest.Sleep(time.Second) })
 		for name, wantHost := range map[string]bool{"shop": true, "older": false} {
 			record := fx.lastRecord(name)
 			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != wantHost ||

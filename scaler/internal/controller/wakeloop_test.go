@@ -2,6 +2,7 @@ package controller_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -15,20 +16,20 @@ func TestPromptWakesInARowArePublished(t *testing.T) {
 		wakeAfterSleep := func(asleepFor time.Duration, want uint32) {
 			t.Helper()
 			fx.waitUntil("f sleeps", 6*time.Minute, func() bool { return fx.requestedReplicas("f") == 0 })
-			fx.sleep(asleepFor)
+			synctest.Sleep(asleepFor)
 			fx.call("f")
 			if got := fx.lastRecord("f").GetWakeLoop(); got != want {
 				t.Fatalf("the record counts %d wakes, want %d", got, want)
 			}
 		}
 		_ = fx.runAsLeader(1, func() {
-			fx.sleep(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			fx.call("f")
 			for range 4 {
 				if _, err := fx.scalerController.Restart(fx.t.Context(), "f"); err != nil {
 					t.Fatal(err)
 				}
-				fx.sleep(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 			}
 			for _, want := range []uint32{0, 0, 3, 4} {
 				wakeAfterSleep(3*time.Second, want)

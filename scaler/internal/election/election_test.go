@@ -169,25 +169,20 @@ func startCandidateWith(t *testing.T, options election.Options) *candidate {
 	return c
 }
 
-func advance(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 func TestStandbyTakesOverWhenLeaderStops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q := newFakeQueue()
 		a := startCandidate(t, q, "scaler-0", "1")
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		b := startCandidate(t, q, "scaler-1", "1")
-		advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		if !a.isLeading() || b.isLeading() {
 			t.Fatalf("a leads: %v, b leads: %v", a.isLeading(), b.isLeading())
 		}
 		a.stop()
 		<-a.done
-		advance(600 * time.Millisecond)
+		synctest.Sleep(600 * time.Millisecond)
 		if !b.isLeading() {
 			t.Error("the lock was given back, and nobody leads 600 ms later")
 		}
@@ -224,15 +219,15 @@ func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			q := newFakeQueue()
 			a := startCandidate(t, q, "scaler-0", "1")
-			advance(time.Second)
+			synctest.Sleep(time.Second)
 			b, lockNotice := startWithLockNotices(t, q, "scaler-1", tc.busConnected)
-			advance(time.Minute)
+			synctest.Sleep(time.Minute)
 			a.stop()
 			<-a.done
 			if tc.noticeSent {
 				lockNotice.Send()
 			}
-			advance(tc.maxDelay)
+			synctest.Sleep(tc.maxDelay)
 			if !b.isLeading() {
 				t.Errorf("%s: nobody leads after %v", caseName, tc.maxDelay)
 			}
@@ -246,16 +241,16 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 		q, demand := newFakeQueue(), notify.NewSignal()
 		q.hasNoCalls = true
 		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveQueuedCalls: demand})
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		startWithLockNotices(t, q, "scaler-1", true)
-		advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		q.mu.Lock()
 		if q.logIndex > 12 || len(demand) > 0 {
 			t.Errorf("%d operations in a minute, and %d signals of demand", q.logIndex, len(demand))
 		}
 		q.hasNoCalls = false
 		q.mu.Unlock()
-		advance(wire.HeartbeatInterval)
+		synctest.Sleep(wire.HeartbeatInterval)
 		if len(demand) == 0 {
 			t.Error("the leader is not told that the queue has calls")
 		}
@@ -266,10 +261,10 @@ func TestResignedLeaderDoesNotReacquireAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a, lockNotice := startWithLockNotices(t, newFakeQueue(), "scaler-0", true)
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		lockNotice.Send()
 		a.resign <- election.ErrResign
-		advance(400 * time.Millisecond)
+		synctest.Sleep(400 * time.Millisecond)
 		if a.isLeading() {
 			t.Error("it has taken the lock back at once")
 		}
@@ -317,13 +312,13 @@ func TestPartitionedLeaderStopsBeforeAnotherStarts(t *testing.T) {
 		q := newFakeQueue()
 		link := &partitionedQueue{fakeQueue: q}
 		a := startCandidate(t, link, "scaler-0", "1")
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		b := startCandidate(t, q, "scaler-1", "1")
-		advance(5500 * time.Millisecond)
+		synctest.Sleep(5500 * time.Millisecond)
 		link.setPartitioned(true)
 		stoppedAfter := time.Duration(-1)
 		for partitionedAt := time.Now(); time.Since(partitionedAt) < 12*time.Second; {
-			advance(10 * time.Millisecond)
+			synctest.Sleep(10 * time.Millisecond)
 			if a.isLeading() && b.isLeading() {
 				t.Fatalf("two lead, %s after the cut", time.Since(partitionedAt))
 			}
@@ -338,7 +333,7 @@ func TestPartitionedLeaderStopsBeforeAnotherStarts(t *testing.T) {
 			t.Errorf("it led for %s after the cut", stoppedAfter)
 		}
 		link.setPartitioned(false)
-		advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if a.isLeading() || !b.isLeading() {
 			t.Error("the one that was cut off took the lead from the other")
 		}
@@ -350,21 +345,21 @@ func TestQueueOutageEndsTermUntilRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newFakeQueue()
 		a := startCandidate(t, q, "scaler-0", "1")
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		q.setDown(true)
-		advance(4 * time.Second)
+		synctest.Sleep(4 * time.Second)
 		if !a.isLeading() {
 			t.Error("a short outage ended the term")
 		}
 		q.setDown(false)
-		advance(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		q.setDown(true)
-		advance(8 * time.Second)
+		synctest.Sleep(8 * time.Second)
 		if a.isLeading() {
 			t.Error("it leads although the lock may be lost")
 		}
 		q.setDown(false)
-		advance(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		if !a.isLeading() {
 			t.Error("it does not lead again")
 		}
@@ -377,14 +372,14 @@ func TestRestartedLeaderTakesLockAtOnce(t *testing.T) {
 		q := newFakeQueue()
 		link := &partitionedQueue{fakeQueue: q}
 		dead := startCandidate(t, link, "scaler-0", "1")
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		link.setPartitioned(true) // like kill -9: the lock is not released
 		restarted := startCandidate(t, q, "scaler-0", "2")
-		advance(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		if !restarted.isLeading() {
 			t.Error("the new incarnation waits for the old one's session")
 		}
-		advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if dead.isLeading() {
 			t.Error("the old incarnation still leads")
 		}
@@ -396,9 +391,9 @@ func TestAResignedLeaderRunsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newFakeQueue()
 		a := startCandidate(t, q, "scaler-0", "1")
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		a.resign <- election.ErrResign
-		advance(time.Second)
+		synctest.Sleep(time.Second)
 		if !a.isLeading() || len(a.termTokens) != 2 || a.termTokens[1] <= a.termTokens[0] {
 			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.isLeading(), a.termTokens)
 		}

@@ -2,6 +2,7 @@ package wake_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -12,9 +13,9 @@ func TestSingleWakeOutlastsTheOldReplica(t *testing.T) {
 	for name, end := range map[string]func(*fixture){
 		"it exits": func(fx *fixture) {
 			fx.orchestrator.EditWorkload("db", func(w *orchestrator.Workload) { w.Replicas = nil })
-			fx.sleep(0)
+			synctest.Sleep(0)
 		},
-		"its deadline passes": func(fx *fixture) { fx.sleep(2 * time.Second) },
+		"its deadline passes": func(fx *fixture) { synctest.Sleep(2 * time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWithFixture(t, func(fx *fixture) {
@@ -24,7 +25,7 @@ func TestSingleWakeOutlastsTheOldReplica(t *testing.T) {
 					w.Replicas = []orchestrator.Replica{{Name: "old", ExitDeadline: time.Now().Add(100 * time.Second)}}
 				})
 				fx.broadcastWake("db")
-				fx.sleep(99 * time.Second)
+				synctest.Sleep(99 * time.Second)
 				fx.expectRequests()
 				end(fx)
 				fx.expectRequests("wake db 1")

@@ -73,11 +73,6 @@ func (fx *fixture) broadcastWake(functions ...string) {
 	synctest.Wait()
 }
 
-func (fx *fixture) sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 func (fx *fixture) expectRequests(want ...string) {
 	fx.t.Helper()
 	if got := fx.orchestrator.RequestLog(); !slices.Equal(got, want) {
@@ -89,10 +84,10 @@ func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		for range 20 {
 			fx.broadcastWake("hello")
-			fx.sleep(50 * time.Millisecond)
+			synctest.Sleep(50 * time.Millisecond)
 		}
 		fx.expectRequests("wake hello 2")
 	})
@@ -102,10 +97,10 @@ func TestAssignedScalerWakesImmediately(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello") // the fake clock does not advance
 		fx.expectRequests("wake hello 1")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		if requests := fx.wakers[0].RequestCount(); requests != 0 {
 			t.Errorf("the backup scaler also sent %d requests", requests)
 		}
@@ -121,14 +116,14 @@ func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 		for i := range n {
 			fx.orchestrator.AddFunction(fmt.Sprintf("storm-%d", i), nil)
 		}
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		for i := range n {
 			name := []string{fmt.Sprintf("storm-%d", i)}
 			fx.wakers[0].WakeAsBackup(name)
 			fx.wakers[1].WakeAsBackup(name)
 			fx.wakers[i%2].WakeNow(name)
 		}
-		fx.sleep(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		if got := len(fx.orchestrator.RequestLog()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
@@ -150,24 +145,24 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, func(fx *fixture) {
 				fx.orchestrator.AddFunction("hello", nil)
-				fx.sleep(time.Millisecond)
+				synctest.Sleep(time.Millisecond)
 				var wantRequests []string
 				for range 2 { // and a second time after it has slept
 					fx.wakers[0].WakeAsBackup([]string{"hello"})
 					afterWake(fx.wakers[0])
-					fx.sleep(29 * time.Millisecond)
+					synctest.Sleep(29 * time.Millisecond)
 					fx.expectRequests(wantRequests...)
-					fx.sleep(time.Millisecond)
+					synctest.Sleep(time.Millisecond)
 					wantRequests = append(wantRequests, "wake hello 1")
 					fx.expectRequests(wantRequests...)
-					fx.sleep(10 * time.Second) // let the wake expire
+					synctest.Sleep(10 * time.Second) // let the wake expire
 					f := fx.orchestrator.Get("hello")
 					if _, err := fx.orchestrator.Scale(t.Context(),
 						orchestrator.ScaleRequest{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
 					wantRequests = append(wantRequests, "scale hello 0 []")
-					fx.sleep(2 * time.Second)
+					synctest.Sleep(2 * time.Second)
 				}
 			})
 		})
@@ -178,9 +173,9 @@ func TestUnknownAndMisconfiguredFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
-		fx.sleep(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		fx.expectRequests()
 		if n := len(fx.wakers[0].LastWakes()); n != 0 {
 			t.Errorf("%d names are remembered", n)
@@ -195,9 +190,9 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 		fx.orchestrator.AddFunction("db", map[string]string{"SlimFaas/DependsOn": "disk"})
 		fx.orchestrator.AddFunction("mail", nil)
 		fx.orchestrator.AddFunction("disk", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("shop")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		got := fx.orchestrator.RequestLog()
 		if len(got) != 4 {
 			t.Fatalf("requests %v", got)
@@ -215,9 +210,9 @@ func TestUnrepeatedWakeExpires(t *testing.T) {
 		fx.orchestrator.StartupDelay = 10 * time.Second
 		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		fx.orchestrator.AddFunction("db", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("shop")
-		fx.sleep(time.Minute)
+		synctest.Sleep(time.Minute)
 		fx.expectRequests("wake db 1") // the caller went away before the database was up
 	})
 }
@@ -228,10 +223,10 @@ func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 		fx.orchestrator.StartupDelay = 10 * time.Second
 		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		fx.orchestrator.AddFunction("db", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		for range 11 {
 			fx.broadcastWake("shop")
-			fx.sleep(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		fx.expectRequests("wake db 1", "wake shop 1")
 	})
@@ -241,7 +236,7 @@ func TestFailedWakeIsRetried(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		var failures atomic.Int32
 		fx.orchestrator.SetFailHook(func(_ string, afterEffect bool) error {
 			if !afterEffect && failures.Add(1) <= 4 {
@@ -250,7 +245,7 @@ func TestFailedWakeIsRetried(t *testing.T) {
 			return nil
 		})
 		fx.broadcastWake("hello")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectRequests("wake hello 1")
 	})
 }
@@ -259,14 +254,14 @@ func TestReconnectResetsBackoff(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.orchestrator.SetFailHook(func(string, bool) error { return orchestrator.ErrUnreachable })
 		fx.broadcastWake("hello")
-		fx.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
+		synctest.Sleep(1700 * time.Millisecond) // the next attempt would come in half a second
 		fx.orchestrator.SetFailHook(nil)
 		fx.expectRequests()
 		fx.orchestrator.InterruptWatches()
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.expectRequests("wake hello 1")
 	})
 }
@@ -275,11 +270,11 @@ func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.orchestrator.InterruptWatches() // the scalers' snapshots are stale for a moment
 		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
 		fx.broadcastWake("hello")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectRequests("wake hello 1")
 	})
 }
@@ -288,9 +283,9 @@ func TestWakeRightAfterScaleToZero(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello")
-		fx.sleep(200 * time.Millisecond)
+		synctest.Sleep(200 * time.Millisecond)
 		f := fx.orchestrator.Get("hello")
 		if _, err := fx.orchestrator.Scale(t.Context(),
 			orchestrator.ScaleRequest{Function: "hello", IfRevision: f.Revision}); err != nil {
@@ -298,7 +293,7 @@ func TestWakeRightAfterScaleToZero(t *testing.T) {
 		}
 		synctest.Wait()
 		fx.broadcastWake("hello")
-		fx.sleep(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		fx.expectRequests("wake hello 1", "scale hello 0 []", "wake hello 1")
 	})
 }
@@ -308,9 +303,9 @@ func TestUserStopCancelsEarlierWake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) {
 			f.DesiredReplicas = 0
 			f.Replicas = nil
@@ -320,10 +315,10 @@ func TestUserStopCancelsEarlierWake(t *testing.T) {
 		if lastWakes := fx.wakers[0].LastWakes(); len(lastWakes) != 0 {
 			t.Errorf("still woken: %v", lastWakes)
 		}
-		fx.sleep(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		fx.expectRequests("wake hello 1")
 		fx.broadcastWake("hello")
-		fx.sleep(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		fx.expectRequests("wake hello 1", "wake hello 1")
 	})
 }
@@ -337,9 +332,9 @@ func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, NotReadyReason: "exceeded quota"},
 			}
 		})
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello")
-		fx.sleep(time.Second)
+		synctest.Sleep(time.Second)
 		fx.expectRequests()
 	})
 }
@@ -348,15 +343,15 @@ func TestHintsAreSentWithoutLeader(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello")
-		fx.sleep(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		fx.mu.Lock()
 		if !slices.Contains(fx.hints, "hello hello-0 starting") {
 			t.Errorf("10 ms after the wake the hints are %v", fx.hints)
 		}
 		fx.mu.Unlock()
-		fx.sleep(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		fx.mu.Lock()
 		defer fx.mu.Unlock()
 		count := map[string]int{}
@@ -374,9 +369,9 @@ func TestLeaderSendsNoHints(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.leading.Store(true)
 		fx.orchestrator.AddFunction("hello", nil)
-		fx.sleep(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		fx.broadcastWake("hello")
-		fx.sleep(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		fx.mu.Lock()
 		defer fx.mu.Unlock()
 		if len(fx.hints) != 0 {

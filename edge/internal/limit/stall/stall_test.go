@@ -35,8 +35,7 @@ func openUpload(t *testing.T, b *Budget, caller, data string, contentLength int6
 
 // stalledBytesAfterDelay waits until unread bodies have been probed.
 func stalledBytesAfterDelay(b *Budget) int64 {
-	time.Sleep(stallDelay)
-	synctest.Wait()
+	synctest.Sleep(stallDelay)
 	stalledBytes, _ := b.Stats()
 	return stalledBytes
 }
