@@ -143,9 +143,8 @@ func (l podLogs) listPods(ctx context.Context, name string) ([]pod, error) {
 	// If the edge does not tell the namespace, it is the end of NAME.NAMESPACE, or our own.
 	namespace := explanation.Namespace
 	workload := status.Name
-	if i := strings.LastIndexByte(workload, '.'); i >= 0 && (namespace == "" || namespace == workload[i+1:]) {
-		namespace = workload[i+1:]
-		workload = workload[:i]
+	if shortName, suffix, ok := strings.CutLast(workload, "."); ok && (namespace == "" || namespace == suffix) {
+		workload, namespace = shortName, suffix
 	}
 	namespace = cmp.Or(namespace, l.ownNamespace)
 	var owner struct {

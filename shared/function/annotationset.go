@@ -334,11 +334,11 @@ func withStatus(statuses map[string]int, name string, status int) map[string]int
 // cutStatus splits the response status off an item such as /hooks=200. Only a 2xx status is recognized;
 // without one, status is 0.
 func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
-	i := strings.LastIndexByte(item, '=')
-	if i < 1 || len(item)-i != 4 {
+	rest, digits, _ := strings.CutLast(item, "=")
+	if rest == "" || len(digits) != 3 {
 		return item, 0
 	}
-	status, err := strconv.Atoi(item[i+1:])
+	status, err := strconv.Atoi(digits)
 	switch {
 	case err != nil:
 		return item, 0
@@ -347,7 +347,7 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 			key, truncate(item))
 		return item, 0
 	}
-	return strings.TrimSpace(item[:i]), status
+	return strings.TrimSpace(rest), status
 }
 
 // readFilters reads a list of filters of the form /path, ?parameter, ?parameter=value, /path?parameter or

@@ -12,8 +12,8 @@ import (
 // NormalizeHost normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
 // lower case.
 func NormalizeHost(host string) string {
-	if colon := strings.LastIndexByte(host, ':'); colon >= 0 && !strings.HasSuffix(host, "]") {
-		host = host[:colon]
+	if !strings.HasSuffix(host, "]") {
+		host, _, _ = strings.CutLast(host, ":")
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }

@@ -102,14 +102,11 @@ func (e environment) warningsForUnusedVariables(
 
 // trimListIndex removes a trailing list index, such as ":0", from a canonical name.
 func trimListIndex(key string) string {
-	i := strings.LastIndexByte(key, ':')
-	if i < 0 {
+	list, index, _ := strings.CutLast(key, ":")
+	if _, err := strconv.Atoi(index); err != nil {
 		return key
 	}
-	if _, err := strconv.Atoi(key[i+1:]); err != nil {
-		return key
-	}
-	return key[:i]
+	return list
 }
 
 // isServiceLink reports whether name looks like one of the variables, such as EDGE_SERVICE_HOST, that

@@ -23,8 +23,8 @@ func (pr project) defaultName() string {
 	}
 	_ = json.Unmarshal([]byte(pr.readFile("package.json")), &p) // the Node detector reports syntax errors
 	packageName := asString(p.Name)
-	if slash := strings.LastIndex(packageName, "/"); slash >= 0 {
-		packageName = packageName[slash+1:] // @scope/name
+	if _, unscoped, ok := strings.CutLast(packageName, "/"); ok {
+		packageName = unscoped // @scope/name
 	}
 	if name := toHostLabel(packageName); name != "" {
 		return padShortName(name, "-app")

@@ -18,9 +18,9 @@ func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.HasWorkers() {
 		return f, true
 	}
-	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-		f, ok := a.Functions.Get(name[:dot])
-		if ok && f.Record().GetNamespace() == name[dot+1:] {
+	if shortName, namespace, ok := strings.CutLast(name, "."); ok {
+		f, ok := a.Functions.Get(shortName)
+		if ok && f.Record().GetNamespace() == namespace {
 			return f, true
 		}
 	}

@@ -31,13 +31,10 @@ func joinEncoding(contentType, encoding string) string {
 
 // splitEncoding reverses joinEncoding.
 func splitEncoding(storedContentType string) (contentType, encoding string) {
-	i := strings.LastIndex(storedContentType, encodingParameterPrefix)
-	if i < 0 {
-		return storedContentType, ""
-	}
-	encoding, hasClosingQuote := strings.CutSuffix(storedContentType[i+len(encodingParameterPrefix):], `"`)
+	contentType, parameter, _ := strings.CutLast(storedContentType, encodingParameterPrefix)
+	encoding, hasClosingQuote := strings.CutSuffix(parameter, `"`)
 	if !hasClosingQuote || !isValidEncoding(encoding) {
 		return storedContentType, ""
 	}
-	return storedContentType[:i], encoding
+	return contentType, encoding
 }

@@ -50,8 +50,8 @@ func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 			p.byFunction[pause.Subject] = append(p.byFunction[pause.Subject], pause)
 			// Subject is the paused function as name.namespace. If only one namespace is watched, its calls
 			// are stored under the bare name, so index the pause under that name too.
-			if dot := strings.LastIndexByte(pause.Subject, '.'); dot >= 0 {
-				p.byFunction[pause.Subject[:dot]] = append(p.byFunction[pause.Subject[:dot]], pause)
+			if shortName, _, ok := strings.CutLast(pause.Subject, "."); ok {
+				p.byFunction[shortName] = append(p.byFunction[shortName], pause)
 			}
 		}
 		for _, pauses := range p.byFunction {

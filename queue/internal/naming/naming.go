@@ -55,11 +55,8 @@ type workload struct{ name, namespace string }
 
 // parseWorkload splits name.namespace. A name may contain dots, but a namespace cannot.
 func parseWorkload(qualified string) workload {
-	dot := strings.LastIndexByte(qualified, '.')
-	if dot < 0 {
-		return workload{name: qualified}
-	}
-	return workload{qualified[:dot], qualified[dot+1:]}
+	name, namespace, _ := strings.CutLast(qualified, ".")
+	return workload{name, namespace}
 }
 
 func (w workload) qualified() string { return w.name + "." + w.namespace }

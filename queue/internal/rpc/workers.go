@@ -184,9 +184,9 @@ func (s *Server) isWorkloadName(name string) bool {
 	if e, ok := s.config.Table.Get(name); ok {
 		return e.Record.GetKind() != wire.KindWorker
 	}
-	dot := strings.LastIndexByte(name, '.')
-	e, ok := s.config.Table.Get(name[:max(dot, 0)])
-	return ok && e.Record.GetNamespace() == name[dot+1:]
+	shortName, namespace, isQualified := strings.CutLast(name, ".")
+	e, ok := s.config.Table.Get(shortName)
+	return isQualified && ok && e.Record.GetNamespace() == namespace
 }
 
 func (s *Server) proposeWorkerCommands(

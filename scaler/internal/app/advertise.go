@@ -13,8 +13,8 @@ import (
 func advertiseAddress(configured string, listenAddr net.Addr) (string, error) {
 	if configured != "" {
 		// With IPv6 pods, $(POD_IP):3264 expands to an address that lacks its brackets.
-		if colon := strings.LastIndexByte(configured, ':'); colon > 0 && net.ParseIP(configured[:colon]) != nil {
-			return net.JoinHostPort(configured[:colon], configured[colon+1:]), nil
+		if host, port, ok := strings.CutLast(configured, ":"); ok && net.ParseIP(host) != nil {
+			return net.JoinHostPort(host, port), nil
 		}
 		return configured, nil
 	}

@@ -22,9 +22,9 @@ func (v *Snapshot) ResolveDependencies(namespace string, names []string) []strin
 }
 
 func (v *Snapshot) resolveDependency(namespace, name string) string {
-	dot := strings.LastIndexByte(name, '.') // a namespace has no dot, but a workload's name may
-	if dot >= 0 {
-		if key, ok := v.findWorkload(name[dot+1:], name[:dot]); ok {
+	// A namespace has no dot, but a workload's name may.
+	if shortName, otherNamespace, ok := strings.CutLast(name, "."); ok {
+		if key, ok := v.findWorkload(otherNamespace, shortName); ok {
 			return key
 		}
 	}

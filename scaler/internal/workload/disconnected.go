@@ -198,7 +198,7 @@ func (s *Set) WorkerFunction(name string) *Function {
 
 // isAliasOfWorkload reports whether name is a workload's name.namespace.
 func isAliasOfWorkload(functions map[string]*Function, name string) bool {
-	dot := strings.LastIndexByte(name, '.')
-	candidate := functions[name[:max(dot, 0)]]
-	return candidate != nil && candidate.Kind != wire.KindWorker && candidate.Namespace == name[dot+1:]
+	shortName, namespace, isQualified := strings.CutLast(name, ".")
+	candidate := functions[shortName]
+	return isQualified && candidate != nil && candidate.Kind != wire.KindWorker && candidate.Namespace == namespace
 }

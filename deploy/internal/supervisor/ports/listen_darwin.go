@@ -58,13 +58,13 @@ func parseLsof(out []byte) (all []Socket) {
 		case 'd': // the address of the socket in the kernel
 			kernelAddress = value
 		case 'n':
-			colon := strings.LastIndexByte(value, ':')
-			if colon < 0 {
+			host, port, ok := strings.CutLast(value, ":")
+			if !ok {
 				continue
 			}
 			socket := current
-			socket.Port, _ = strconv.Atoi(value[colon+1:])
-			if ip, err := netip.ParseAddr(strings.Trim(value[:colon], "[]")); err == nil {
+			socket.Port, _ = strconv.Atoi(port)
+			if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
 				socket.IP = ip
 			}
 			// lsof reports no inode for a socket, so the ID is a hash of what identifies it.

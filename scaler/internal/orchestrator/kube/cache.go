@@ -100,11 +100,10 @@ func (cluster *clusterCache) functionName(r workloadRef) string {
 func (cluster *clusterCache) findFunction(name string) *workloadObject {
 	namespace := cluster.namespace
 	if namespace == "" {
-		dot := strings.LastIndexByte(name, '.') // a namespace has no dot
-		if dot < 0 {
+		var ok bool
+		if name, namespace, ok = strings.CutLast(name, "."); !ok { // a namespace has no dot
 			return nil
 		}
-		name, namespace = name[:dot], name[dot+1:]
 	}
 	for _, kind := range []string{kindDeployment, kindStatefulSet} {
 		if o := cluster.workloads[workloadRef{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
