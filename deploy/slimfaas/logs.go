@@ -217,7 +217,7 @@ func containersOf(ctx context.Context, name string) ([]string, error) {
 			return nil, errors.New("no local stack was found, and Docker is not responding; " +
 				"change to the project's directory, or select a Kubernetes namespace with -n")
 		}
-		for _, id := range strings.Fields(string(out)) {
+		for id := range strings.FieldsSeq(string(out)) {
 			if !strings.Contains(strings.Join(ids, " "), id) {
 				ids = append(ids, id)
 			}

@@ -290,7 +290,7 @@ func childPIDs(t *testing.T, pid int) (pids []int) {
 	if err != nil {
 		t.Fatalf("finding the worker processes: %v", err)
 	}
-	for _, field := range strings.Fields(string(raw)) {
+	for field := range strings.FieldsSeq(string(raw)) {
 		var child int
 		if _, err := fmt.Sscan(field, &child); err == nil {
 			pids = append(pids, child)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"time"
 )
@@ -89,9 +90,7 @@ func (c *Cluster) Send(
 	if err != nil {
 		return 0, nil, nil, err
 	}
-	for k, v := range header {
-		req.Header[k] = v
-	}
+	maps.Copy(req.Header, header)
 	res, err := Client.Do(req)
 	if err != nil {
 		return 0, nil, nil, err

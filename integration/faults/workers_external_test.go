@@ -2,6 +2,7 @@ package faults
 
 import (
 	"encoding/json"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -25,9 +26,7 @@ func publish(
 ) (report []eventReportLine) {
 	w.T.Helper()
 	requestHeader := http.Header{"Prefer": {"return=representation"}}
-	for name, values := range header {
-		requestHeader[name] = values
-	}
+	maps.Copy(requestHeader, header)
 	status, _, respBody, err := w.Cluster.Send(edge, http.MethodPost, "/publish-event/"+path, requestHeader, body)
 	if err != nil || status != http.StatusOK || json.Unmarshal(respBody, &report) != nil {
 		w.T.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, respBody, err)

@@ -51,7 +51,7 @@ func AttemptFromResponse(callLabel string, status int, header http.Header, body 
 // RequestKey returns the label of a recorded call: its query parameter "key".
 func RequestKey(r Record) string {
 	_, query, _ := strings.Cut(r.URI, "?")
-	for _, part := range strings.Split(query, "&") {
+	for part := range strings.SplitSeq(query, "&") {
 		if k, v, _ := strings.Cut(part, "="); k == "key" {
 			return v
 		}

@@ -27,7 +27,7 @@ func MetricAt(address, series string) float64 {
 	}
 	defer res.Body.Close()
 	text, _ := io.ReadAll(res.Body)
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if v, ok := strings.CutPrefix(line, series+" "); ok {
 			f, _ := strconv.ParseFloat(v, 64)
 			return f

@@ -212,7 +212,7 @@ func probeHeaderCase(t *testing.T, baseURL, path, fields string) (string, error)
 		}
 	}
 	for _, sent := range []string{"SOAPAction", "api_key"} {
-		for _, name := range strings.Fields(body) {
+		for name := range strings.FieldsSeq(body) {
 			if strings.EqualFold(name, sent) {
 				observed = append(observed, name)
 			}

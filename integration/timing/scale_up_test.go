@@ -80,7 +80,7 @@ func TestTimingGrowth(t *testing.T) {
 		}
 		return err
 	})
-	for _, line := range strings.Split(c.Log("scaler-0"), "\n") {
+	for line := range strings.SplitSeq(c.Log("scaler-0"), "\n") {
 		if strings.Contains(line, "fn=suggests") && strings.Contains(line, "msg=scaling") {
 			t.Errorf("the function that only suggests was scaled: %s", line)
 		}

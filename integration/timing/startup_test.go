@@ -117,7 +117,7 @@ func TestTimingFootprint(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out []string
-		for _, l := range strings.Split(string(raw), "\n") {
+		for l := range strings.SplitSeq(string(raw), "\n") {
 			if strings.HasPrefix(l, "VmRSS") || strings.HasPrefix(l, "RssAnon") || strings.HasPrefix(l, "Threads") {
 				out = append(out, strings.Join(strings.Fields(l), " "))
 			}

@@ -121,8 +121,7 @@ func Main(ctx context.Context, root *cobra.Command, args []string, t program.Ter
 	if ctx.Err() == nil || !errors.Is(err, context.Canceled) { // Ctrl-C needs no message
 		fmt.Fprintln(t.Err, err)
 	}
-	var failure program.ExitStatusError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[program.ExitStatusError](err); ok {
 		return failure.ExitStatus()
 	}
 	return program.ExitError

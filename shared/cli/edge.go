@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -104,16 +105,13 @@ func (e *Edge) send(
 	if err != nil {
 		return nil, fmt.Errorf("creating the request: %w", err)
 	}
-	for name, values := range header {
-		request.Header[name] = values
-	}
+	maps.Copy(request.Header, header)
 	if e.apiKey != "" {
 		request.Header.Set("SlimFaas-Api-Key", e.apiKey)
 	}
 	resp, err := e.client.Do(request)
 	if err != nil {
-		var urlErr *url.Error
-		if errors.As(err, &urlErr) {
+		if urlErr, ok := errors.AsType[*url.Error](err); ok {
 			err = urlErr.Err // the message below already has the address
 		}
 		return nil, fmt.Errorf("cannot connect to SlimFaas at %s: %w", e.url, err)

@@ -47,7 +47,7 @@ func TestGrammar(t *testing.T) {
 		"@hourly":           "01T01:00 01T02:00",
 	} {
 		schedule, from := mustParse(t, expression, ""), start
-		for _, next := range strings.Fields(want) {
+		for next := range strings.FieldsSeq(want) {
 			from = schedule.Next(from)
 			if from.Format("02T15:04") != next {
 				t.Errorf("%q: %s, want %s", expression, from, next)

@@ -65,8 +65,7 @@ func parseJSONAnnotation(key, text string, diag *diagnostics) (section, bool) {
 }
 
 func describeJSONError(err error) string {
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return fmt.Sprintf("%v, byte %d", err, syntax.Offset)
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {

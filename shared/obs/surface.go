@@ -28,12 +28,12 @@ func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 				continue
 			}
 			var labels []string
-			for _, constLabel := range strings.Split(match[2], ",") {
+			for constLabel := range strings.SplitSeq(match[2], ",") {
 				if name, _, ok := strings.Cut(constLabel, "="); ok {
 					labels = append(labels, name)
 				}
 			}
-			for _, variableLabel := range strings.Split(match[3], ",") {
+			for variableLabel := range strings.SplitSeq(match[3], ",") {
 				if variableLabel != "" {
 					labels = append(labels, variableLabel)
 				}

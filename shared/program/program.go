@@ -145,8 +145,7 @@ func (p *Program[C]) reportError(err error, t Terminal) int {
 		return ExitOK
 	}
 	fmt.Fprintf(t.Err, "%s: %s\n", p.Name, strings.TrimPrefix(err.Error(), p.Name+" "))
-	var statusErr ExitStatusError
-	if errors.As(err, &statusErr) {
+	if statusErr, ok := errors.AsType[ExitStatusError](err); ok {
 		return statusErr.ExitStatus()
 	}
 	return ExitError

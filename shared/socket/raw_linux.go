@@ -76,8 +76,7 @@ func (c *rawConn) wrapError(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var pollErr *net.OpError
-	if errors.As(err, &pollErr) {
+	if pollErr, ok := errors.AsType[*net.OpError](err); ok {
 		err = pollErr.Err
 	} else {
 		err = os.NewSyscallError(op, err)

@@ -31,7 +31,7 @@ func withDescendants(pids []int) []int {
 		childrenFiles, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
 		for _, childrenFile := range childrenFiles {
 			children, _ := os.ReadFile(childrenFile) // empty if the thread has exited
-			for _, word := range strings.Fields(string(children)) {
+			for word := range strings.FieldsSeq(string(children)) {
 				if pid, err := strconv.Atoi(word); err == nil && !slices.Contains(all, pid) {
 					all = append(all, pid)
 				}

@@ -137,8 +137,7 @@ func (l *fileLoader) addSyntaxError(content string, err error) {
 func readFileWithLimit(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		var pathError *os.PathError
-		if errors.As(err, &pathError) {
+		if pathError, ok := errors.AsType[*os.PathError](err); ok {
 			return "", pathError.Err // the problem already names the path
 		}
 		return "", err

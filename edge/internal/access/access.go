@@ -239,8 +239,7 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 	if !caller.ViaTrustedProxy {
 		return caller
 	}
-	for i := len(values) - 1; i >= 0; i-- {
-		line := values[i]
+	for i, line := range slices.Backward(values) {
 		for hasMoreEntries := true; hasMoreEntries; {
 			var entry string
 			if lastComma := strings.LastIndexByte(line, ','); lastComma < 0 {

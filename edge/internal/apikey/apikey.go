@@ -200,8 +200,8 @@ func (k *Keys) AuthenticateAndStripKey(h http.Header) (name string, ok bool) {
 		name, ok = k.lookupHolder(values[0])
 	}
 	authorizations := h["Authorization"]
-	for i := len(authorizations) - 1; i >= 0; i-- {
-		scheme, token, _ := strings.Cut(strings.TrimSpace(authorizations[i]), " ")
+	for i, authorization := range slices.Backward(authorizations) {
+		scheme, token, _ := strings.Cut(strings.TrimSpace(authorization), " ")
 		if !strings.EqualFold(scheme, "Bearer") {
 			continue
 		}

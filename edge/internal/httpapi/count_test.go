@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -58,9 +59,7 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 		defer func() { _ = recover() }() // handlers abort with a panic, which net/http would recover
 		r := httptest.NewRequest(method, target, nil)
 		r.RemoteAddr = apitest.ExternalPeer
-		for name, values := range header {
-			r.Header[name] = values
-		}
+		maps.Copy(r.Header, header)
 		b.API.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
 	}
 	send("GET", "/function/fibonacci/compute/silent", nil)

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -25,9 +26,7 @@ func TestWantsHTMLPage(t *testing.T) {
 		{"GET", nil, false},
 	} {
 		r := httptest.NewRequest(c.method, "/function/f/", nil)
-		for k, v := range c.header {
-			r.Header[k] = v
-		}
+		maps.Copy(r.Header, c.header)
 		if got := httpapi.WantsHTMLPage(r); got != c.want {
 			t.Errorf("WantsHTMLPage(%s with %v) = %t, want %t", c.method, c.header, got, c.want)
 		}

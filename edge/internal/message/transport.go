@@ -217,8 +217,7 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	case errors.As(err, &dnsErr):
 		return "the replica's host name was not found"
 	}
-	var urlErr *url.Error
-	if errors.As(err, &urlErr) {
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
 		err = urlErr.Err
 	}
 	text := err.Error()

@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -162,7 +163,5 @@ func relayInformational(w http.ResponseWriter, r *http.Request, informational *h
 	}
 	w.WriteHeader(informational.StatusCode)
 	clear(outHeader)
-	for name, values := range savedHeader {
-		outHeader[name] = values
-	}
+	maps.Copy(outHeader, savedHeader)
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -36,9 +37,7 @@ func (x *exchange) runTunnel(ctx context.Context, w http.ResponseWriter, resp *h
 	var handshake bytes.Buffer
 	handshake.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	outHeader := w.Header()
-	for name, values := range resp.Header {
-		outHeader[name] = values
-	}
+	maps.Copy(outHeader, resp.Header)
 	if err := outHeader.Write(&handshake); err != nil { // writing to a buffer cannot fail
 		panic(http.ErrAbortHandler)
 	}

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
@@ -118,9 +119,7 @@ func runGateway(ctx context.Context, address, natsURL string, consumers []string
 			return
 		}
 		header := make(nats.Header, len(r.Header)+3)
-		for k, v := range r.Header {
-			header[k] = v
-		}
+		maps.Copy(header, r.Header)
 		header["X-Method"] = []string{r.Method}
 		header["X-Path"] = []string{path}
 		header["X-Query"] = []string{r.URL.RawQuery}

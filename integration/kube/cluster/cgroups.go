@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -116,10 +117,8 @@ func cgroupForComponent(component string) string {
 		component = "kubelet"
 	}
 	for _, group := range cpuGroups {
-		for _, member := range group.componentNames {
-			if member == component {
-				return group.name
-			}
+		if slices.Contains(group.componentNames, component) {
+			return group.name
 		}
 	}
 	return defaultCPUGroup

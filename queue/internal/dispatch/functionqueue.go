@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -219,12 +220,7 @@ func (q *functionQueue) pruneSkippedReplicas(now time.Time) {
 
 // isReplicaReady reports whether the replica may be called.
 func (q *functionQueue) isReplicaReady(replica string) bool {
-	for _, name := range q.ReadyReplicas {
-		if name == replica {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(q.ReadyReplicas, replica)
 }
 
 // isObsolete reports whether the queue can be deleted, because it is empty, has nothing left to report, and

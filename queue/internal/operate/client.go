@@ -69,7 +69,7 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 		// certificate has.
 		client.scheme, tlsConfig = "https://", tlsFiles.Client(tlsconf.Names(rpc.RoleQueue))
 	}
-	for _, endpoint := range strings.Split(inv.apiEndpoints, ",") {
+	for endpoint := range strings.SplitSeq(inv.apiEndpoints, ",") {
 		client.addEndpoint(endpoint)
 	}
 	if len(client.endpoints) == 0 {

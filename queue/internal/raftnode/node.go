@@ -17,6 +17,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -118,8 +119,8 @@ func Open(config Config) (_ *Node, err error) {
 		}
 		err = n.withAdvice(err)
 		n.cancelLifetime()
-		for i := len(closers) - 1; i >= 0; i-- {
-			err = errors.Join(err, closers[i]())
+		for _, closer := range slices.Backward(closers) {
+			err = errors.Join(err, closer())
 		}
 		n.recordIfDiskError(err)
 	}()

@@ -19,8 +19,8 @@ func (s *Server) Read(
 	ctx context.Context, r *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
 ) error {
 	err := s.config.ReadLog(ctx, r.Msg, stream.Send)
-	var rpcErr *connect.Error
-	if errors.As(err, &rpcErr) { // rebuild the error, to drop the metadata of the scaler's response
+	if rpcErr, ok := errors.AsType[*connect.Error](err); ok {
+		// Rebuild the error, to drop the metadata of the scaler's response.
 		return connect.NewError(rpcErr.Code(), errors.New(rpcErr.Message()))
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -137,10 +138,8 @@ var rolesByProcedure = map[string][]string{
 
 func (roleInterceptor) authorize(ctx context.Context, procedure string) error {
 	role := serve.CallerRole(ctx)
-	for _, r := range rolesByProcedure[procedure] {
-		if r == role {
-			return nil
-		}
+	if slices.Contains(rolesByProcedure[procedure], role) {
+		return nil
 	}
 	return connect.NewError(connect.CodePermissionDenied, errors.New("role "+role+" may not call "+procedure))
 }

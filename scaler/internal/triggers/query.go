@@ -172,8 +172,7 @@ func (q *query) evaluate(
 		if errors.As(result.Err, &tooManySamples) || errors.Is(result.Err, errTooManySamples) {
 			return 0, errTooManySamples
 		}
-		var timeoutErr promql.ErrQueryTimeout
-		if errors.As(result.Err, &timeoutErr) {
+		if _, ok := errors.AsType[promql.ErrQueryTimeout](result.Err); ok {
 			return 0, errQueryTimeout
 		}
 		return 0, result.Err

@@ -135,8 +135,7 @@ func (s *ScrapeStats) add(now time.Time, elapsed time.Duration, err error) {
 		s.Failures = map[string]uint64{}
 	}
 	reason := "exception"
-	var scrapeErr *scrapeError
-	if errors.As(err, &scrapeErr) {
+	if scrapeErr, ok := errors.AsType[*scrapeError](err); ok {
 		reason = scrapeErr.reason
 	}
 	s.Failures[reason]++

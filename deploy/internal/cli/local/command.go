@@ -192,8 +192,7 @@ func ReadManifest(files, envFiles, environ []string) (*manifest.Manifest, error)
 // asUsageError turns an invalid manifest into a usage error, which exits with status 2. That matches SlimFaas
 // for .NET, the implementation that this one is compatible with.
 func asUsageError(err error) error {
-	var invalid manifest.InvalidError
-	if errors.As(err, &invalid) {
+	if _, ok := errors.AsType[manifest.InvalidError](err); ok {
 		return program.UsageErrorf("%w", err)
 	}
 	return err

@@ -143,8 +143,7 @@ func TestBusyErrorNamesPortAndProcess(t *testing.T) {
 	_, err = mustReserveBlock(t, path).AssignPorts(path, []Request{
 		{Process: "edge-0", Purpose: "public", FixedPort: port},
 	}, avoidNone)
-	var busy *BusyError
-	if !errors.As(err, &busy) {
+	if _, ok := errors.AsType[*BusyError](err); !ok {
 		t.Fatalf("got %v, want a BusyError", err)
 	}
 	for _, part := range []string{fmt.Sprint(port), "edge-0", fmt.Sprintf("pid %d", os.Getpid())} {

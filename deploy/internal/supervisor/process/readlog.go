@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/logquery"
@@ -192,8 +193,8 @@ func findLastLines(file *os.File, lineCount int) (int64, error) {
 		if _, err := file.ReadAt(chunk, start); err != nil {
 			return 0, err
 		}
-		for i := len(chunk) - 1; i >= 0; i-- {
-			if chunk[i] != '\n' {
+		for i, c := range slices.Backward(chunk) {
+			if c != '\n' {
 				continue
 			}
 			lineCount--

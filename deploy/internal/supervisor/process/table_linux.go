@@ -215,7 +215,7 @@ func listChildren(pid int) (pids []int, ok bool) {
 		if err != nil {
 			continue // the thread has exited
 		}
-		for _, field := range strings.Fields(string(content)) {
+		for field := range strings.FieldsSeq(string(content)) {
 			if child, err := strconv.Atoi(field); err == nil {
 				pids = append(pids, child)
 			}

@@ -93,8 +93,7 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 		return nil, false
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, job.MaxRequestBytes))
-	var tooLargeErr *http.MaxBytesError
-	if errors.As(err, &tooLargeErr) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		problem.Write(w, message.Limit{Bytes: job.MaxRequestBytes}.TooLargeProblem())
 		return nil, false
 	}

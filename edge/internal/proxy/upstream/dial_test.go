@@ -33,8 +33,7 @@ func TestDialRejectsForbiddenAddress(t *testing.T) {
 	defer listener.Close()
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	conn, err := dial(t.Context(), nil, "tcp", "0.0.0.0:"+port)
-	var dialErr *DialError
-	if !errors.As(err, &dialErr) {
+	if _, ok := errors.AsType[*DialError](err); !ok {
 		t.Errorf("dial = %v, %v; want a DialError", conn, err)
 	}
 }

@@ -25,8 +25,7 @@ func main() {
 	if err := run(ctx); err != nil {
 		stop()
 		fmt.Fprintln(os.Stderr, "kubecluster:", err)
-		var exitErr *exec.ExitError
-		if errors.As(err, &exitErr) {
+		if exitErr, ok := errors.AsType[*exec.ExitError](err); ok {
 			os.Exit(exitErr.ExitCode())
 		}
 		os.Exit(1)

@@ -197,7 +197,7 @@ func TestRunUsesImageNameOnlyIfIDIsGone(t *testing.T) {
 			if strings.HasSuffix(r.URL.Path, "/images/create") && c.requested == "" {
 				t.Errorf("%s: an image is pulled", name)
 			}
-			for _, present := range strings.Fields(c.images) {
+			for present := range strings.FieldsSeq(c.images) {
 				if config.Image == present {
 					created <- present
 				}

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -15,9 +16,7 @@ import (
 
 func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *workloadObject {
 	merged := map[string]string{"SlimFaas/Function": "true", "prometheus.io/scrape": "true", "example.org/team": "a"}
-	for k, v := range annotations {
-		merged[k] = v
-	}
+	maps.Copy(merged, annotations)
 	return objectFromDeployment(&appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace:       "ns",

@@ -73,7 +73,7 @@ func TestResolvedPodWarningIsNotReported(t *testing.T) {
 		"Pulled Started FailedCreatePodSandBox":        "FailedCreatePodSandBox: why",
 	} {
 		var events []corev1.Event
-		for _, reason := range strings.Fields(reasons) {
+		for reason := range strings.FieldsSeq(reasons) {
 			event := corev1.Event{Type: corev1.EventTypeNormal, Reason: reason, Message: "why"}
 			if strings.HasPrefix(reason, "Failed") {
 				event.Type = corev1.EventTypeWarning

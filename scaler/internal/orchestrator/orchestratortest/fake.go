@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -55,9 +56,7 @@ func NewFake() *Fake {
 func (f *Fake) AddFunction(name string, annotations map[string]string) {
 	f.withLock(func() {
 		merged := map[string]string{"SlimFaas/Function": "true"}
-		for key, value := range annotations {
-			merged[key] = value
-		}
+		maps.Copy(merged, annotations)
 		w := f.workloads[name]
 		if w == nil {
 			w = &orchestrator.Workload{Key: name, Name: name, Namespace: "test", Kind: "Deployment", Revision: f.nextRevision()}

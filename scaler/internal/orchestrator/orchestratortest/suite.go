@@ -116,8 +116,7 @@ func testWakeIsIdempotent(t *testing.T, fixture Fixture, recorder *Recorder) {
 	}
 	for _, precondition := range []orchestrator.Revision{"", revision, first.Revision} {
 		again, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, precondition, 1)
-		var conflict *orchestrator.ConflictError
-		if errors.As(err, &conflict) {
+		if conflict, ok := errors.AsType[*orchestrator.ConflictError](err); ok {
 			again = conflict.Current
 			err = nil
 		}
