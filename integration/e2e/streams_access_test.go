@@ -110,8 +110,7 @@ func testStreamNamespaces(s streamClient) {
 	teamB := &wire.StreamCaller{InNamespace: true, Namespace: "team-b", Trusted: true, PublicAdministration: true}
 	publish := func(caller *wire.StreamCaller, stream string, wantRefusal uint32) string {
 		s.t.Helper()
-		id, err := callid.New()
-		harness.Must(s.t, err)
+		id := callid.New()
 		payload, err := proto.Marshal(&wire.StoredRequest{Method: http.MethodPost, Path: "/"})
 		harness.Must(s.t, err)
 		result, err := queue.Publish(s.t.Context(),

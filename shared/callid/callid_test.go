@@ -7,10 +7,7 @@ import (
 
 func TestParseAcceptsOnlyCanonicalForm(t *testing.T) {
 	t.Parallel()
-	id, err := New()
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := New()
 	for _, text := range []string{id.String(), strings.ToUpper(id.String())} {
 		got, err := Parse(text)
 		if err != nil {

@@ -25,8 +25,8 @@ func TestStreamDeliveryID(t *testing.T) {
 			t.Errorf("ParseElementID(%q) succeeded", text)
 		}
 	}
-	ordinary, err := New()
-	if err != nil || ordinary.IsStreamDelivery() || ordinary.ElementID() != ordinary.String() {
-		t.Errorf("an ordinary call has the element ID %q (%v)", ordinary.ElementID(), err)
+	ordinary := New()
+	if ordinary.IsStreamDelivery() || ordinary.ElementID() != ordinary.String() {
+		t.Errorf("an ordinary call has the element ID %q", ordinary.ElementID())
 	}
 }

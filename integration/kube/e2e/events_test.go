@@ -25,7 +25,7 @@ func TestEventsDoNotWaitForColdStarts(t *testing.T) {
 	if isFullRun() {
 		wakes = 20
 	}
-	installForJobNamespaces(t, "dev")
+	installForJobNamespaces(t)
 	subscriber := functionManifest("Deployment", "subscriber", "ReplicasMin", "1", "SubscribeEvents", "started,price")
 	manifests := subscriber
 	for i := range wakes {

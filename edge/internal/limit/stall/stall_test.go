@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
