@@ -11035,13 +11035,12 @@ func (x *EventShare) GetBegin() bool {
 	return false
 }
 
-// EventTarget lists replicas of one function. Each gets one attempt plus one per retry delay, of timeout_ms each.
+// EventTarget lists replicas of one function. Each gets one attempt of timeout_ms. The taker makes the retries.
 type EventTarget struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Function           string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
 	Replicas           []string               `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	TimeoutMs          uint64                 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	RetryDelaysMs      []uint64               `protobuf:"varint,4,rep,packed,name=retry_delays_ms,json=retryDelaysMs,proto3" json:"retry_delays_ms,omitempty"` // only from older edges; newer ones make the retries themselves
 	RetryStatuses      []uint32               `protobuf:"varint,5,rep,packed,name=retry_statuses,json=retryStatuses,proto3" json:"retry_statuses,omitempty"`
 	WithoutCredentials bool                   `protobuf:"varint,6,opt,name=without_credentials,json=withoutCredentials,proto3" json:"without_credentials,omitempty"` // do not forward the publisher's Authorization and Cookie to this function
 	unknownFields      protoimpl.UnknownFields
@@ -11097,13 +11096,6 @@ func (x *EventTarget) GetTimeoutMs() uint64 {
 		return x.TimeoutMs
 	}
 	return 0
-}
-
-func (x *EventTarget) GetRetryDelaysMs() []uint64 {
-	if x != nil {
-		return x.RetryDelaysMs
-	}
-	return nil
 }
 
 func (x *EventTarget) GetRetryStatuses() []uint32 {
@@ -12149,15 +12141,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05event\x18\x03 \x01(\tR\x05event\x124\n" +
 	"\arequest\x18\x04 \x01(\v2\x1a.slimfaas.v1.StoredRequestR\arequest\x122\n" +
 	"\atargets\x18\x05 \x03(\v2\x18.slimfaas.v1.EventTargetR\atargets\x12\x14\n" +
-	"\x05begin\x18\x06 \x01(\bR\x05begin\"\xe4\x01\n" +
+	"\x05begin\x18\x06 \x01(\bR\x05begin\"\xc2\x01\n" +
 	"\vEventTarget\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\tR\breplicas\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12&\n" +
-	"\x0fretry_delays_ms\x18\x04 \x03(\x04R\rretryDelaysMs\x12%\n" +
+	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12%\n" +
 	"\x0eretry_statuses\x18\x05 \x03(\rR\rretryStatuses\x12/\n" +
-	"\x13without_credentials\x18\x06 \x01(\bR\x12withoutCredentials\"s\n" +
+	"\x13without_credentials\x18\x06 \x01(\bR\x12withoutCredentialsJ\x04\b\x04\x10\x05\"s\n" +
 	"\x0fEventShareReply\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x122\n" +
