@@ -87,7 +87,7 @@ func checkDocumentedMetricTypes(t *testing.T, c *cluster.Cluster) {
 		harness.Must(t, err)
 		for _, match := range scrapedTypePattern.FindAllStringSubmatch(text, -1) {
 			if row := fmt.Sprintf("| `%s` | %s |", match[1], match[2]); !strings.Contains(string(page), row) {
-				t.Errorf("%s exposes the %s %s, but metrics.md has no row %q", program, match[2], match[1], row)
+				t.Errorf("%s exposes the %s %s, but the reference has no row %q", program, match[2], match[1], row)
 			}
 		}
 	}
