@@ -63,8 +63,8 @@ func New(ctx context.Context, edgeName, version string, getenv func(string) stri
 		return nil
 	}
 	res, err := resource.New(ctx,
-		resource.WithAttributes(attribute.String("service.name", "slimfaas-edge"),
-			attribute.String("service.instance.id", edgeName), attribute.String("service.version", version)),
+		resource.WithAttributes(textAttribute("service.name", "slimfaas-edge"),
+			textAttribute("service.instance.id", edgeName), textAttribute("service.version", version)),
 		resource.WithFromEnv(),
 	)
 	if err != nil { // res still has the attributes that could be read
@@ -136,7 +136,7 @@ func (t *Tracer) StartRequest(r *http.Request) (*http.Request, RequestSpan) {
 		return r, RequestSpan{}
 	}
 	ctx, span := t.tracer.Start(propagator.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), r.Method,
-		trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("http.request.method", r.Method)))
+		trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(textAttribute("http.request.method", r.Method)))
 	r.Header.Del("Tracestate") // Inject writes it again, unless the trace is a new one
 	propagator.Inject(ctx, propagation.HeaderCarrier(r.Header))
 	return r.WithContext(ctx), RequestSpan{span}
@@ -158,9 +158,9 @@ func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	}
 	if function != "" {
 		s.span.SetName("call " + function)
-		s.span.SetAttributes(attribute.String("slimfaas.function", function))
+		s.span.SetAttributes(textAttribute("slimfaas.function", function))
 	}
-	s.span.SetAttributes(attribute.String("url.path", path))
+	s.span.SetAttributes(textAttribute("url.path", path))
 	if status != 0 {
 		s.span.SetAttributes(attribute.Int("http.response.status_code", status))
 	}
@@ -233,8 +233,8 @@ func (t *Tracer) StartAttempt(
 	}
 	ctx, span := t.tracer.Start(propagator.Extract(ctx, propagation.HeaderCarrier(header)), "try "+function,
 		trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-			attribute.String("slimfaas.function", function), attribute.String("slimfaas.replica", replica),
-			attribute.String("slimfaas.call", callID), attribute.Int64("slimfaas.try", int64(attemptNumber)),
+			textAttribute("slimfaas.function", function), textAttribute("slimfaas.replica", replica),
+			textAttribute("slimfaas.call", callID), attribute.Int64("slimfaas.try", int64(attemptNumber)),
 		))
 	propagator.Inject(ctx, propagation.HeaderCarrier(header))
 	return header, AttemptSpan{span}
@@ -252,4 +252,10 @@ func (s AttemptSpan) End(status uint32, reason string) {
 		s.span.SetStatus(codes.Error, reason)
 	}
 	s.span.End()
+}
+
+// textAttribute returns a string attribute in which invalid UTF-8 is replaced with U+FFFD. The exporter would send such
+// a value as bytes, which a search for text does not find.
+func textAttribute(key, value string) attribute.KeyValue {
+	return attribute.String(key, strings.ToValidUTF8(value, "\uFFFD"))
 }
