@@ -32,13 +32,15 @@ func limitScenarios(t *testing.T) (all []scenario) {
 	inv := readInventory(t)
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		l := limits[name]
-		value := inv.value(withoutSuffix(name))
+		value := l.inherited
+		if value == 0 {
+			value = inv.value(withoutSuffix(name))
+		}
 		base := scenario{setting: ordinary}
 		if l.lowered > 0 {
 			value = l.lowered
 			base.edgeEnv = fmt.Sprint("EDGE_CALLER_PERCENT=100 ", name, "=", value)
 		}
-		value = max(value, l.inherited)
 		if l.timeout > 0 {
 			value = int(l.timeout)
 		}
