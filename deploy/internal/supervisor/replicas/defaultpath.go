@@ -73,7 +73,7 @@ func (p *pendingProbe) await(
 	}
 	if len(p.results) == 0 && !now.Before(p.resendAt) {
 		p.resendAt = now.Add(max(resendDelay, backoffFactor*now.Sub(p.firstSentAt)))
-		requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) //nolint:gosec // p.cancel calls it
+		requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		p.cancels = append(p.cancels, cancel)
 		p.requests.Go(func() {
 			select {

@@ -65,7 +65,7 @@ func (r *serviceRouting) bypassReason(o *workloadObject) string {
 // a restored selector is therefore never deleted.
 func (d *Driver) deleteLeftovers(ctx context.Context, name objectName, leftovers []*discoveryv1.EndpointSlice) error {
 	api := d.sliceClient
-	var endpoints corev1.Endpoints //nolint:staticcheck // deprecated, but Kubernetes still creates them
+	var endpoints corev1.Endpoints // deprecated, but Kubernetes still creates them
 	err := api.get(ctx, api.core, name.namespace, resourceEndpoints, name.name, &endpoints)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err

@@ -38,7 +38,7 @@ func testServicePort(name string, number int32, target any) corev1.ServicePort {
 	p := corev1.ServicePort{Name: name, Port: number}
 	switch to := target.(type) {
 	case int:
-		p.TargetPort = intstr.FromInt(to)
+		p.TargetPort = intstr.FromInt32(int32(to))
 	case string:
 		p.TargetPort = intstr.FromString(to)
 	}
