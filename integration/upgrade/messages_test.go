@@ -1,6 +1,8 @@
 package upgrade
 
 import (
+	"bytes"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -14,8 +16,9 @@ import (
 // paused throughout. Programs announce to each other that they support these features, so a release that stops
 // announcing one would have its pauses refused and its messages held back.
 type messageLoad struct {
-	t                        *testing.T
-	awake, paused, connected harness.Subscriber
+	t                *testing.T
+	awake, connected harness.Subscriber
+	records          harness.Records // of the paused function
 
 	c          *cluster.Cluster
 	orders     harness.StreamClient
@@ -25,7 +28,7 @@ type messageLoad struct {
 func (l *messageLoad) functions() []harness.Function {
 	return []harness.Function{
 		l.awake.Function(l.t, "subscriber", "SubscribeStream", "orders"),
-		l.paused.Function(l.t, "paused", "SubscribeStream", "orders"),
+		{Name: "paused", Annotations: map[string]string{"SubscribeStream": "orders"}},
 		{Name: "switched"},
 	}
 }
@@ -43,6 +46,15 @@ func (l *messageLoad) start(c *cluster.Cluster) {
 	l.orders = harness.StreamClient{T: l.t, Cluster: c, Stream: "orders"}
 	l.orders.WaitForSubscribers("subscriber", "paused", "worker")
 	l.awaitNoContent(0, http.MethodPut, "/pause/paused")
+	// The queue may learn of the pause later, and delivers for as long as there is a replica.
+	c.Eventually(30*time.Second, "the paused function has stopped", func() error {
+		_, body, err := c.Get(0, "/explain/paused")
+		if err == nil && !bytes.Contains(body, []byte(`"Wanted":0,"Ready":0,"Starting":0,"Draining":0`)) {
+			err = fmt.Errorf("explanation = %s", body)
+		}
+		return err
+	})
+	harness.WaitForReadyEverywhere(l.t, c, "paused", 0)
 	l.publishers = l.orders.StartLoad(2, 2, 100*time.Millisecond)
 }
 
@@ -63,19 +75,19 @@ func (l *messageLoad) checkProgress() {
 func (l *messageLoad) stopAndVerify() {
 	l.t.Helper()
 	l.publishers.Stop()
-	if got := len(l.paused.Deliveries()); got > 0 {
+	if got := len(l.records.Deliveries(l.t, "paused")); got > 0 {
 		l.t.Errorf("the paused function got %d messages, want none", got)
 	}
 	l.awaitNoContent(0, http.MethodDelete, "/pause/paused")
 	latest := l.orders.Latest()
-	for name, subscriber := range map[string]*harness.Subscriber{
-		"subscriber": &l.awake,
-		"paused":     &l.paused,
-		"worker":     &l.connected,
+	for name, deliveries := range map[string]func() harness.Deliveries{
+		"subscriber": l.awake.Deliveries,
+		"paused":     func() harness.Deliveries { return l.records.Deliveries(l.t, "paused") },
+		"worker":     l.connected.Deliveries,
 	} {
 		l.orders.WaitForAcknowledged(name, latest)
-		subscriber.Deliveries().Processed("orders").ExpectRange(l.t, name, 1, latest)
-		l.publishers.CheckContent(name, subscriber.Deliveries())
+		deliveries().Processed("orders").ExpectRange(l.t, name, 1, latest)
+		l.publishers.CheckContent(name, deliveries())
 	}
 	l.t.Logf("%d messages reached all three subscribers", latest)
 }

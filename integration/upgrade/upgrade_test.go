@@ -24,7 +24,8 @@ func TestUpgradeAndRollbackUnderLoad(t *testing.T) {
 	for _, order := range upgradeOrders {
 		t.Run(strings.Join(order, ", "), func(t *testing.T) {
 			u := upgrader{t: t, markerDir: t.TempDir()}
-			load, messages := newUpgradeLoad(t), &messageLoad{t: t}
+			load := newUpgradeLoad(t)
+			messages := &messageLoad{t: t, records: load.rec}
 			u.c = cluster.Start(t, cluster.Options{
 				Edges:     2,
 				Scalers:   2,
