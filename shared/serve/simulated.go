@@ -40,7 +40,7 @@ func (s *Server) runSimulated(ctx context.Context, drainTimeout time.Duration) e
 	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	err := s.httpServer.Shutdown(drainCtx)
-	_ = <-serveResult // always http.ErrServerClosed
+	<-serveResult //nolint:errcheck // always http.ErrServerClosed
 	if errors.Is(err, context.DeadlineExceeded) {
 		return s.abortDrain(drainTimeout)
 	}
