@@ -73,7 +73,9 @@ func compileQuery(text, function, namespace string) (*query, error) {
 			parser.DocumentedType(expr.Type()))
 	}
 	q := &query{}
+	hasComputedDuration := false
 	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
+		hasComputedDuration = hasComputedDuration || computesDuration(node)
 		switch n := node.(type) {
 		case *parser.MatrixSelector:
 			// Prometheus 3 excludes a sample at the very start of a range. SlimFaas for .NET includes it.
@@ -85,12 +87,29 @@ func compileQuery(text, function, namespace string) (*query, error) {
 		}
 		return nil
 	})
+	if hasComputedDuration {
+		return nil, errors.New("a range, step or offset cannot be computed: write it as one duration, such as 1m")
+	}
 	if q.maxRange > maxQueryRange {
 		return nil, fmt.Errorf("the query's range is %s, but the maximum is %s",
 			typed.FormatDuration(q.maxRange), typed.FormatDuration(maxQueryRange))
 	}
 	q.text = reduceToNumber(expr).String()
 	return q, nil
+}
+
+// computesDuration reports whether a node has an expression in place of a duration, as in m[30s*2]. Prometheus
+// computes those only when it runs the query, which is too late to know how long samples must be kept.
+func computesDuration(node parser.Node) bool {
+	switch n := node.(type) {
+	case *parser.MatrixSelector:
+		return n.RangeExpr != nil
+	case *parser.VectorSelector:
+		return n.OriginalOffsetExpr != nil
+	case *parser.SubqueryExpr:
+		return n.RangeExpr != nil || n.StepExpr != nil || n.OriginalOffsetExpr != nil
+	}
+	return false
 }
 
 // selectorRange returns how far back a selector reads, given the nodes that enclose it.

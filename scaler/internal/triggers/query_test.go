@@ -219,3 +219,27 @@ func TestScrapeSizeIsLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestComputedDurationsAreRefused(t *testing.T) {
+	t.Parallel()
+	for text, wantRefusal := range map[string]bool{
+		"count_over_time(m[30s*2])":              true,
+		"max_over_time(m[100h*2])":               true,
+		"m offset (1m+1s)":                       true,
+		"max_over_time(m[2*1m:5s])":              true,
+		"max_over_time(m[1m:2*5s])":              true,
+		"max_over_time(m[1m:5s] offset (1m+1s))": true,
+		"count_over_time(m[1m30s])":              false,
+		"count_over_time(m[90])":                 false,
+		"m offset 2s * 2":                        false, // the value is multiplied
+		"m offset -1s + 1":                       false,
+	} {
+		_, err := compileQuery(text, "f", "ns")
+		if wantRefusal && (err == nil || !strings.Contains(err.Error(), "write it as one duration")) {
+			t.Errorf("compileQuery(%q) = %v, want it to ask for one duration", text, err)
+		}
+		if !wantRefusal && err != nil {
+			t.Errorf("compileQuery(%q) = %v, want no error", text, err)
+		}
+	}
+}
