@@ -1,14 +1,31 @@
 package up
 
 import (
+	"errors"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
+
+// portFlag is the value of --port. pflag's own uint16 would answer 99999 with "must be a non-negative integer".
+type portFlag uint16
+
+func (p *portFlag) String() string { return strconv.Itoa(int(*p)) }
+func (*portFlag) Type() string     { return "uint16" }
+
+func (p *portFlag) Set(text string) error {
+	port, err := strconv.ParseUint(text, 0, 16)
+	if err != nil {
+		return errors.New("must be a port from 1 to 65535")
+	}
+	*p = portFlag(port)
+	return nil
+}
 
 // applyPortFlag gives the value of --port, if that is set, to the application's only HTTP function.
 func (o *options) applyPortFlag(m *manifest.Manifest) error {

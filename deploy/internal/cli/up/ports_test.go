@@ -2,6 +2,7 @@ package up
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -32,5 +33,18 @@ func TestFunctionURLsPutNumericAddressFirstOnMacOS(t *testing.T) {
 		if got := functionURLs(c.goos, "shop", &c.spec, entry, c.portURLs); !slices.Equal(got, c.want) {
 			t.Errorf("%s with ports %q: got %q, want %q", c.goos, c.portURLs, got, c.want)
 		}
+	}
+}
+
+func TestPortFlagNamesItsRange(t *testing.T) {
+	t.Parallel()
+	var port portFlag
+	for _, text := range []string{"65536", "-1", "http"} {
+		if err := port.Set(text); err == nil || !strings.Contains(err.Error(), "from 1 to 65535") {
+			t.Errorf("Set(%q) = %v, want an error with the range of ports", text, err)
+		}
+	}
+	if err := port.Set("65535"); err != nil || port != 65535 {
+		t.Errorf("Set(65535) = %v and the port %d, want nil and 65535", err, port)
 	}
 }

@@ -33,7 +33,7 @@ type options struct {
 	manifestFiles       []string
 	envFiles            []string
 	functionName        string
-	port                uint16
+	port                portFlag
 	saveManifest        bool
 	watch               bool
 	reload              bool
@@ -65,7 +65,7 @@ func New(environ []string) *cobra.Command {
 		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
 	flags.StringVar(&o.functionName, "name", "",
 		"function name (default: the directory's name); also adopts the names and calls of a moved directory")
-	flags.Uint16Var(&o.port, "port", 0, "HTTP port that leads to the application (default: chosen once, then kept)")
+	flags.Var(&o.port, "port", "HTTP port that leads to the application (default: chosen once, then kept)")
 	flags.BoolVar(&o.saveManifest, "save", false, "save the detected configuration to slimfaas.local.yaml")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
 	flags.BoolVar(&o.reload, "reload", false, "apply the edited manifest to the running functions and jobs")
