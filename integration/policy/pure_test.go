@@ -19,7 +19,7 @@ var purePackages = []string{
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
-	"shared/cron", "shared/internal/spelling", "shared/typed",
+	"shared/cron", "shared/digest", "shared/internal/spelling", "shared/typed",
 }
 
 // impureImports are the standard packages that a pure package must not import.
@@ -54,6 +54,8 @@ func TestPurePackagesImportOnlyPureCode(t *testing.T) {
 				isAllowed = strings.HasPrefix(p.relativePath(), "queue/internal/fsm/")
 			case dep == "github.com/robfig/cron/v3": // only for its date arithmetic
 				isAllowed = p.relativePath() == "shared/cron"
+			case dep == "golang.org/x/text/unicode/rangetable": // only constant tables
+				isAllowed = p.relativePath() == "shared/digest"
 			default:
 				isAllowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
 			}
