@@ -6,6 +6,7 @@
 //	partner    sha256:9b74c9897bac770ffc029102a200c5de…
 //
 // A key has at least 16 characters and no spaces. A holder may have several keys, which allows key rotation.
+// An invalid line is skipped, and a file that is gone has no keys, so that a mistake never keeps a revoked key valid.
 package apikey
 
 import (
@@ -14,6 +15,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"os"
@@ -21,6 +23,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/reload"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -34,8 +37,8 @@ const (
 	maxKeyLength = 512
 )
 
-var errNoKeys = errors.New(
-	"the file contains no keys: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE")
+const noKeysProblem = "the file contains no keys: add a line with a name and a key (openssl rand -hex 24), " +
+	"or unset EDGE_API_KEYS_FILE"
 
 // holdersByHash maps the SHA-256 hash of each key to the name of its holder. Keys are looked up by hash, so
 // that the duration of a lookup reveals nothing about them.
@@ -43,70 +46,105 @@ type holdersByHash map[[sha256.Size]byte]string
 
 // Keys holds the keys of one file. It is safe for concurrent use. A nil *Keys accepts no key.
 type Keys struct {
-	path          string
-	log           *slog.Logger
-	holders       atomic.Pointer[holdersByHash]
-	loadedContent string // the file as last loaded; used only by reload
-	hadNoKeys     bool   // the previous reload found no keys in the file
+	path    string
+	log     *slog.Logger
+	current atomic.Pointer[keyFile]
+	// wasUnusable is true if the previous reload found the file unreadable or empty. It is used only by reload.
+	wasUnusable bool
 }
 
-// Open loads a key file. If file is empty, it returns nil and no error.
+// keyFile is one reading of the file. It is immutable.
+type keyFile struct {
+	content string
+	holders holdersByHash
+	lineDiagnostics
+}
+
+// Open loads a key file, which must be readable and have an entry. If file is empty, it returns nil and no error.
 func Open(file string, log *slog.Logger) (*Keys, error) {
 	if file == "" {
 		return nil, nil
 	}
 	k := &Keys{path: file, log: log}
-	if _, err := k.reload(); err != nil {
-		return nil, err
+	loaded, isUnusable := k.read()
+	if isUnusable {
+		return nil, fmt.Errorf("reading API keys: %s: %s", file, loaded.problems[0])
 	}
-	log.Info("API keys loaded", "file", file, "keys", len(*k.holders.Load()))
+	k.apply(loaded)
 	return k, nil
 }
 
-// reload reads the file and, if its content has changed, replaces the keys. After an error, the previous keys
-// stay in use. A file without keys revokes them all if it is seen twice in a row, because a file that is being
-// rewritten is empty for a moment.
-func (k *Keys) reload() (changed bool, err error) {
-	defer func() { k.hadNoKeys = errors.Is(err, errNoKeys) }()
+// read returns the file's valid keys and its problems. isUnusable is true if it is unreadable or has no entries.
+func (k *Keys) read() (file *keyFile, isUnusable bool) {
 	raw, err := os.ReadFile(k.path)
-	if err != nil {
-		return false, fmt.Errorf("reading API keys: %w", err)
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return &keyFile{problems: []string{"the file cannot be read: " + pathErr.Err.Error()}}, true
 	}
-	if k.holders.Load() != nil && string(raw) == k.loadedContent {
-		return false, nil
+	file = &keyFile{content: string(raw)}
+	if previous := k.current.Load(); previous != nil && len(previous.holders) > 0 && previous.content == file.content {
+		return previous, false
 	}
-	holders, diagnostics, err := parse(string(raw))
-	if errors.Is(err, errNoKeys) && k.hadNoKeys {
-		k.log.Warn("all API keys are revoked; add a key before the edge restarts", "file", k.path)
-	} else if err != nil {
-		return false, fmt.Errorf("reading API keys: %s: %w", k.path, err)
+	file.holders, file.lineDiagnostics = parse(file.content)
+	if len(file.holders)+len(file.problems) == 0 {
+		file.problems = []string{noKeysProblem}
+		return file, true
 	}
-	for _, text := range diagnostics.warnings {
+	return file, false
+}
+
+// reload replaces the keys with those that the file has. A file that is being replaced is missing or empty for a moment,
+// so such a file revokes all keys only when it is seen twice in a row.
+func (k *Keys) reload() {
+	file, isUnusable := k.read()
+	mayBeReplaced := isUnusable && !k.wasUnusable
+	k.wasUnusable = isUnusable
+	previous := k.current.Load()
+	if !mayBeReplaced && (file.content != previous.content || !slices.Equal(file.problems, previous.problems)) {
+		k.apply(file)
+	}
+}
+
+func (k *Keys) apply(file *keyFile) {
+	for _, text := range file.warnings {
 		k.log.Warn("suspicious line in the API key file", "file", k.path, "text", text)
 	}
-	for _, text := range diagnostics.skipReasons {
-		k.log.Error("skipping an invalid line in the API key file", "file", k.path, "text", text)
+	for _, text := range file.problems {
+		k.log.Error("API key file is invalid; only the keys on its valid lines are accepted", "file", k.path, "text", text)
 	}
-	k.holders.Store(&holders)
-	k.loadedContent = string(raw)
-	return true, nil
+	k.current.Store(file)
+	k.log.Info("API keys loaded", "file", k.path, "keys", len(file.holders))
 }
 
-// lineDiagnostics are messages about lines that do not make the file unusable.
+// maxReportedProblems bounds Problems, because the path may lead to another kind of file.
+const maxReportedProblems = 10
+
+// Problems returns the first reasons for which the file, or lines of it, give no keys.
+func (k *Keys) Problems() (problems []string) {
+	if k == nil {
+		return nil
+	}
+	all := k.current.Load().problems
+	for _, text := range all[:min(len(all), maxReportedProblems)] {
+		problems = append(problems, k.path+": "+text)
+	}
+	return problems
+}
+
+// lineDiagnostics are messages about a file. They identify a line by its number and never quote it, because even its
+// first field may be a secret key.
 type lineDiagnostics struct {
-	warnings    []string // for lines that are used, but probably contain a mistake
-	skipReasons []string // for invalid lines that are skipped, not fatal, because existing files may have them
+	warnings []string // for lines that are used, but probably contain a mistake
+	problems []string // for lines that are skipped, or for the whole file
 }
 
-// parse parses the content of a key file. Errors and diagnostics identify a line by its number and never
-// quote it, because even its first field may be a secret key.
-func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, err error) {
+// parse returns the keys on the valid lines of a key file.
+func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics) {
 	holders = holdersByHash{}
 	lineNumberByHash := map[[sha256.Size]byte]int{}
-	var errs []error
 	lineNumber := 0
 	addError := func(text string, args ...any) {
-		errs = append(errs, fmt.Errorf("line %d: "+text, append([]any{lineNumber}, args...)...))
+		problem := fmt.Sprintf("line %d: "+text, append([]any{lineNumber}, args...)...)
+		diagnostics.problems = append(diagnostics.problems, problem)
 	}
 	for line := range strings.Lines(typed.NormalizeFile(content)) {
 		lineNumber++
@@ -137,7 +175,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		}
 		name = trimHolderName(name)
 		if problem := entrySkipReason(fields[0], name, key); problem != "" {
-			diagnostics.skipReasons = append(diagnostics.skipReasons, fmt.Sprintf("line %d: %s", lineNumber, problem))
+			addError("%s", problem)
 			continue
 		}
 		if isHexSHA256(key) {
@@ -152,10 +190,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 		holders[keyHash] = name
 		lineNumberByHash[keyHash] = lineNumber
 	}
-	if len(errs) == 0 && len(holders) == 0 && len(diagnostics.skipReasons) == 0 {
-		errs = append(errs, errNoKeys)
-	}
-	return holders, diagnostics, errors.Join(errs...)
+	return holders, diagnostics
 }
 
 // cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
@@ -172,21 +207,12 @@ func isHexSHA256(text string) bool {
 	return err == nil && len(raw) == sha256.Size
 }
 
-// Run polls the file every two seconds until ctx is done. If the file becomes invalid, it logs the error once
-// and keeps the previous keys.
+// Run polls the file every two seconds until ctx is done.
 func (k *Keys) Run(ctx context.Context) error {
-	reload.Watch(ctx, k.reloadAndLog, func(err error) {
-		k.log.Error("API key file is invalid; keeping the previous keys", "err", err)
-	})
-	return nil
-}
-
-func (k *Keys) reloadAndLog() error {
-	changed, err := k.reload()
-	if changed {
-		k.log.Info("API keys reloaded", "keys", len(*k.holders.Load()))
+	for notify.Sleep(ctx, reload.Interval) {
+		k.reload()
 	}
-	return err
+	return nil
 }
 
 // AuthenticateAndStripKey returns the name of the holder of the API key that the request presents in Header or in
@@ -233,6 +259,6 @@ func (k *Keys) lookupHolder(key string) (name string, ok bool) {
 	if len(key) > maxKeyLength {
 		return "", false
 	}
-	name, ok = (*k.holders.Load())[sha256.Sum256([]byte(key))]
+	name, ok = k.current.Load().holders[sha256.Sum256([]byte(key))]
 	return name, ok
 }

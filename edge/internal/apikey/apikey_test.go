@@ -78,27 +78,6 @@ func TestExtractReadsBothHeaders(t *testing.T) {
 	}
 }
 
-func TestReloadKeepsPreviousKeysOnError(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "keys")
-	writeFile(t, file, "ci "+ciKey+"\n")
-	keys, err := Open(file, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, step := range []struct{ content, key, want string }{
-		{"ci " + ciKey + "\nci new-key-of-the-ci\n", "new-key-of-the-ci", "ci"},
-		{"ci short\n", "new-key-of-the-ci", "ci"},
-		{"ci new-key-of-the-ci\n", ciKey, ""},
-	} {
-		writeFile(t, file, step.content)
-		_ = keys.reloadAndLog()
-		if got, _ := keys.AuthenticateAndStripKey(http.Header{Header: {step.key}}); got != step.want {
-			t.Errorf("with %q, %q is of %q", step.content, step.key, got)
-		}
-	}
-}
-
 func TestErrorsNameLineButNotKey(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]string{
@@ -113,12 +92,15 @@ func TestErrorsNameLineButNotKey(t *testing.T) {
 		ciHash + "  keys-of-the-ci.txt\n":    "line 1: expected a name, followed by",
 		"a " + ciKey + "\nb " + ciKey + "\n": "line 2: the same key is listed under another name on line 1",
 	} {
-		_, _, err := parse(content)
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", content, err, want)
-		} else if strings.Contains(err.Error(), ciKey) || strings.Contains(err.Error(), ciHash) ||
-			strings.Contains(err.Error(), "tooshort") {
-			t.Errorf("%q: the error leaks a key: %v", content, err)
+		file := filepath.Join(t.TempDir(), "keys")
+		writeFile(t, file, content)
+		keys, err := Open(file, slog.New(slog.DiscardHandler))
+		messages := fmt.Sprint(keys.Problems(), err)
+		if !strings.Contains(messages, want) {
+			t.Errorf("messages for %q = %s, want %q", content, messages, want)
+		}
+		if strings.Contains(messages, ciKey) || strings.Contains(messages, ciHash) || strings.Contains(messages, "tooshort") {
+			t.Errorf("messages for %q = %s, want them without a key", content, messages)
 		}
 	}
 	if keys, err := Open("", nil); keys != nil || err != nil {
@@ -136,16 +118,16 @@ func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 		"\ufeffci " + ciKey + "\r\n", "ci: " + ciKey, "ci \"" + ciKey + "\"", "\tci\t'" + ciKey + "'\n",
 		"ci SHA256:" + strings.ToUpper(ciHash), "ci sha256=" + ciHash, "ci sha-256:" + ciHash, "ci \"sha256:" + ciHash + "\"",
 	} {
-		holders, diagnostics, err := parse(content)
-		if err != nil || len(diagnostics.warnings)+len(diagnostics.skipReasons) > 0 || len(holders) != 1 ||
+		holders, diagnostics := parse(content)
+		if len(diagnostics.warnings)+len(diagnostics.problems) > 0 || len(holders) != 1 ||
 			holders[sha256.Sum256([]byte(ciKey))] != "ci" {
-			t.Errorf("%q: %d keys, %q, %v", content, len(holders), diagnostics, err)
+			t.Errorf("parse(%q) = %d keys, %q, want the key of ci", content, len(holders), diagnostics)
 		}
 	}
-	holders, diagnostics, err := parse("ci " + ciHash)
-	if err != nil || len(diagnostics.warnings) != 1 || strings.Contains(diagnostics.warnings[0], ciHash) ||
+	holders, diagnostics := parse("ci " + ciHash)
+	if len(diagnostics.problems) > 0 || len(diagnostics.warnings) != 1 || strings.Contains(diagnostics.warnings[0], ciHash) ||
 		holders[sha256.Sum256([]byte(ciHash))] != "ci" {
-		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(holders), diagnostics, err)
+		t.Errorf("64 hexadecimal digits: %d keys, %q, want one key and a warning", len(holders), diagnostics)
 	}
 }
 
@@ -162,8 +144,8 @@ func TestMessagesNeverLeakKeys(t *testing.T) {
 		for range random.IntN(12) {
 			content.WriteString(fragments[random.IntN(len(fragments))] + []string{"", " "}[random.IntN(2)])
 		}
-		_, diagnostics, err := parse(content.String())
-		messages := fmt.Sprint(diagnostics, err)
+		_, diagnostics := parse(content.String())
+		messages := fmt.Sprint(diagnostics)
 		for _, secret := range []string{ciKey, ciHash[:40], "short-secret"} {
 			if strings.Contains(messages, secret) {
 				t.Fatalf("messages of parse(%q) = %s, want them without the secret %q", content.String(), messages, secret)

@@ -71,12 +71,9 @@ func TestRandomKeysAreNotMistakenForHashes(t *testing.T) {
 			base64.RawURLEncoding.EncodeToString(raw))
 	}
 	for _, key := range keys {
-		holders, diagnostics, err := parse("ci " + key)
-		if err != nil {
-			t.Errorf("parse() of the key %q: %v", key, err)
-		}
+		holders, diagnostics := parse("ci " + key)
 		if len(holders) != 1 {
-			t.Errorf("parse() of the key %q found %d holders, want 1; skipped: %v", key, len(holders), diagnostics.skipReasons)
+			t.Errorf("parse() of the key %q found %d holders, want 1; skipped: %v", key, len(holders), diagnostics.problems)
 		}
 	}
 }
@@ -84,9 +81,9 @@ func TestRandomKeysAreNotMistakenForHashes(t *testing.T) {
 func TestSeparatorIsNotPartOfTheHolder(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"partner,", "partner;", `"partner",`, `"partner,"`, "partner:"} {
-		holders, _, err := parse(name + " " + ciKey)
-		if err != nil || len(holders) != 1 {
-			t.Fatalf("%s: %d keys, %v", name, len(holders), err)
+		holders, diagnostics := parse(name + " " + ciKey)
+		if len(holders) != 1 {
+			t.Fatalf("%s: %d keys, want 1; skipped: %q", name, len(holders), diagnostics.problems)
 		}
 		for _, holder := range holders {
 			if holder != "partner" {
