@@ -101,6 +101,9 @@ type Configuration struct {
 	// JobCallbackFunction, if set, names the function that receives the result of each run. SlimFaas for .NET
 	// does not have this field.
 	JobCallbackFunction string `json:"JobCallbackFunction,omitempty" ref:"SlimFaas/JobCallbackFunction"`
+	// ArgsChooseProgram is set by the platform if a request's Args would replace the job's program, or say what a
+	// wrapper such as docker-entrypoint.sh runs.
+	ArgsChooseProgram bool `json:"ArgsChooseProgram,omitempty"`
 }
 
 // WithoutEnvValues returns a copy of c without the values of its environment variables, which may be secret, for

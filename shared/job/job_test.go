@@ -145,8 +145,11 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 			t.Errorf("ParseRequest(%s): %v", test.body, err)
 			continue
 		}
-		for caller, want := range []string{test.rejectedForExternal, test.rejectedForInternal} {
-			_, err := c.NewRun(request, Caller(caller))
+		for caller, want := range map[Caller]string{
+			KeyHolder:      test.rejectedForExternal,
+			InternalCaller: test.rejectedForInternal,
+		} {
+			_, err := c.NewRun(request, caller)
 			var field *FieldError
 			if want == "" && err != nil || want != "" && (!errors.As(err, &field) || field.Field != want) {
 				t.Errorf("%s by caller %d: %v, want an error for field %q", test.body, caller, err, want)
@@ -167,7 +170,7 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 	if c.Environments[0].Value != "1" {
 		t.Error("a request changed the configuration")
 	}
-	if _, err := mustParseConfiguration(t, `{}`).NewRun(Request{}, ExternalCaller); !errors.Is(err, ErrPrivate) {
+	if _, err := mustParseConfiguration(t, `{}`).NewRun(Request{}, KeyHolder); !errors.Is(err, ErrPrivate) {
 		t.Errorf("private: %v", err)
 	}
 }
@@ -200,7 +203,7 @@ func TestResourcesAreCappedByConfiguration(t *testing.T) {
 	} {
 		c := Configuration{Visibility: Public, Resources: test.limit}
 		c, errs := c.Complete()
-		run, err := c.NewRun(Request{Resources: test.requested}, ExternalCaller)
+		run, err := c.NewRun(Request{Resources: test.requested}, KeyHolder)
 		if err != nil || len(errs) > 0 || !reflect.DeepEqual(run.Resources, test.want) {
 			t.Errorf("asked %+v of %+v: %+v, %v %v", test.requested, test.limit, run.Resources, err, errs)
 		}
@@ -215,10 +218,10 @@ func TestRunDeadline(t *testing.T) {
 		want       time.Duration
 		isRejected bool
 	}{
-		{`{}`, 0, ExternalCaller, 0, false},
-		{`{}`, 5, ExternalCaller, 5 * time.Second, false},
-		{`{"ActiveDeadlineSeconds":60}`, 0, ExternalCaller, time.Minute, false},
-		{`{"ActiveDeadlineSeconds":60}`, 5, ExternalCaller, 5 * time.Second, false},
+		{`{}`, 0, KeyHolder, 0, false},
+		{`{}`, 5, KeyHolder, 5 * time.Second, false},
+		{`{"ActiveDeadlineSeconds":60}`, 0, KeyHolder, time.Minute, false},
+		{`{"ActiveDeadlineSeconds":60}`, 5, KeyHolder, 5 * time.Second, false},
 		{`{"ActiveDeadlineSeconds":60}`, 60, InternalCaller, time.Minute, false},
 		{`{"ActiveDeadlineSeconds":60}`, 61, InternalCaller, 0, true},
 		{`{"ActiveDeadlineSeconds":60}`, 61, ConfigurationOwner, 61 * time.Second, false},

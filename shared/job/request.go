@@ -46,15 +46,20 @@ type Caller int
 
 // Kinds of Caller.
 const (
-	// ExternalCaller may pass arguments, choose a whitelisted image, and override literal variables that the
-	// configuration defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could inject code.
-	ExternalCaller Caller = iota
-	// InternalCaller may also add literal variables and dependencies.
+	// AnonymousCaller may choose a whitelisted image, and pass arguments unless they would choose the program.
+	AnonymousCaller Caller = iota
+	// KeyHolder is an external caller with an API key, who may also override literal variables that the configuration
+	// defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could inject code.
+	KeyHolder
+	// InternalCaller may pass any arguments, and add literal variables and dependencies.
 	InternalCaller
 	// ConfigurationOwner is the level of the schedules that are part of the job's configuration. They may
 	// name any image, Secret and ConfigMap.
 	ConfigurationOwner
 )
+
+// IsExternal reports whether the caller may use only public jobs.
+func (c Caller) IsExternal() bool { return c < InternalCaller }
 
 // ErrPrivate is returned to an external caller of a private job. Its text does not reveal that the job
 // exists.
@@ -76,7 +81,7 @@ func ParseRequest(body []byte) (Request, error) {
 // resulting run. A value that c does not permit causes a *FieldError, except that resources are capped at the
 // configured ones.
 func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
-	if c.Visibility == Private && caller == ExternalCaller {
+	if c.Visibility == Private && caller.IsExternal() {
 		return Run{}, ErrPrivate
 	}
 	run := Run{
@@ -85,6 +90,11 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 		TtlSecondsAfterFinished: *c.TtlSecondsAfterFinished,
 		RestartPolicy:           c.RestartPolicy,
 		DependsOn:               c.DependsOn,
+	}
+	if len(run.Args) > 0 && c.ArgsChooseProgram && caller.IsExternal() {
+		return Run{}, invalidField("Args", strings.Join(run.Args, " "), "none from an external caller, because they "+
+			"would choose the program that this job runs (its owner can put the program into entrypoint on Docker, "+
+			"or into command on Kubernetes)")
 	}
 	for i, arg := range run.Args {
 		if strings.ContainsRune(arg, 0) {
@@ -131,7 +141,7 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 	if request.DependsOn != nil {
 		run.DependsOn = trimNames(request.DependsOn)
 		for _, function := range run.DependsOn {
-			if caller == ExternalCaller && !slices.Contains(c.DependsOn, function) {
+			if caller.IsExternal() && !slices.Contains(c.DependsOn, function) {
 				return Run{}, invalidField("DependsOn", function, "functions that the job's configuration depends on")
 			}
 		}
@@ -172,12 +182,15 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 			return invalidField(field+".Value", variable.Value, "a string without NUL characters")
 		}
 		switch {
+		case caller == AnonymousCaller:
+			return invalidField(field+".Name", variable.Name,
+				"no variables from a caller without an API key: send a key, or pass the value in Args")
 		case variable.countSources() > 1:
 			return invalidField(field, variable.Name, "one of Value, SecretRef, ConfigMapRef, FieldRef and ResourceFieldRef")
 		case caller != ConfigurationOwner && !variable.isLiteral() && !c.allowsReference(variable):
 			return invalidField(field, variable.Name,
 				"a plain value, or a Secret or ConfigMap that the job's configuration refers to")
-		case caller == ExternalCaller && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
+		case caller.IsExternal() && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
 			return configured.Name == variable.Name && configured.isLiteral()
 		}):
 			return invalidField(field+".Name", variable.Name, "a plain variable that the job's configuration defines")

@@ -51,8 +51,10 @@ func (p principal) classifyForJob(
 // to private jobs.
 func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 	switch kind {
-	case wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY:
-		return job.ExternalCaller
+	case wire.CallerKind_CALLER_KIND_OUTSIDE:
+		return job.AnonymousCaller
+	case wire.CallerKind_CALLER_KIND_KEY:
+		return job.KeyHolder
 	default:
 		return job.InternalCaller
 	}
@@ -63,7 +65,7 @@ func (p principal) canSeeJob(catalog *wire.JobConfigure, jobConfig *wire.JobConf
 	configuration, err := parseJobConfig(jobConfig)
 	kind, visible := p.classifyForJob(catalog, jobConfig)
 	return err == nil && visible &&
-		(configuration.Visibility == job.Public || jobPermissionsOf(kind) != job.ExternalCaller)
+		(configuration.Visibility == job.Public || !jobPermissionsOf(kind).IsExternal())
 }
 
 // resolveForStart returns the job for which the caller asks for a run or a schedule, and the caller's kind for it.
@@ -134,5 +136,5 @@ func (p principal) canSeeSchedule(
 	// The default job stands in for a removed one, but only in its own namespace.
 	binding := catalog.GetBinding()
 	hasStandIn := resolvedName != "" && job.NamespaceOf(binding, resolvedName) == job.NamespaceOf(binding, name)
-	return hasStandIn || jobPermissionsOf(kind) != job.ExternalCaller
+	return hasStandIn || !jobPermissionsOf(kind).IsExternal()
 }

@@ -49,6 +49,7 @@ func TemplateFromContainer(c *container.InspectResponse, sourceImage *image.Insp
 		sourceImage:     sourceImage,
 	}
 	base := job.Configuration{Image: c.Config.Image, Resources: resourceLimits(c.HostConfig)}
+	base.ArgsChooseProgram = argsChooseProgram(c.Config, sourceImage)
 	if policy := c.HostConfig.RestartPolicy; policy.IsOnFailure() && policy.MaximumRetryCount > 0 {
 		base.BackoffLimit = &policy.MaximumRetryCount
 	}
@@ -69,6 +70,18 @@ func TemplateFromContainer(c *container.InspectResponse, sourceImage *image.Insp
 			cmp.Or(c.Config.Labels[compose.LabelService], name))
 	}
 	return t, nil
+}
+
+// argsChooseProgram reports whether arguments, which replace a container's Cmd, would decide which program it runs. An
+// image's entrypoint in front of a Cmd is often a wrapper that runs its arguments, as those of node and postgres are.
+// sourceImage may be nil.
+func argsChooseProgram(c *container.Config, sourceImage *image.InspectResponse) bool {
+	if strings.Join(c.Entrypoint, "") == "" { // `--entrypoint ""` leaves one empty word
+		return true
+	}
+	isImageKnown := sourceImage != nil && sourceImage.Config != nil
+	hasOwnEntrypoint := isImageKnown && !slices.Equal(c.Entrypoint, sourceImage.Config.Entrypoint)
+	return len(c.Cmd) > 0 && !hasOwnEntrypoint
 }
 
 // mayBeInherited reports whether the container may have a NAME=value entry from its image. If the image was replaced,

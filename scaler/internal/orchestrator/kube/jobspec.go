@@ -54,6 +54,7 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
 		mainContainer := &template.Template.Spec.Containers[0]
 		base.Image, base.Resources = mainContainer.Image, resourcesFromKube(mainContainer.Resources)
+		base.ArgsChooseProgram = len(mainContainer.Args) > 0 && len(mainContainer.Command) == 0
 		for i := range mainContainer.Env {
 			base.Environments = append(base.Environments, variableFromKube(&mainContainer.Env[i]))
 		}

@@ -87,7 +87,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	run, err := configuration.NewRun(job.Request{
 		Args:         []string{"--for", "$(TOKEN)"},
 		Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}},
-	}, job.ExternalCaller)
+	}, job.KeyHolder)
 	if err != nil {
 		t.Fatal(err)
 	}
