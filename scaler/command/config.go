@@ -44,7 +44,7 @@ type orchestratorConfig struct {
 	ServicePorts   []string `env:"SERVICE_PORTS" doc:"Edge ports that the scaler allocates for Kubernetes Services with the SlimFaas/TargetFunction annotation, as comma-separated ports and ranges, such as 21000-21999. SlimFaas/Listen cannot claim them. If empty, no Service is served."`
 	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Allow replicas and job runs to use the private functions, jobs and data of every namespace, and to publish events to all namespaces."`
 	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace that the scaler runs in, which holds its Lease and the other SlimFaas pods. If empty, the pod's namespace, or else the kubeconfig's."`
-	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" doc:"Job definitions as JSON, for jobs that are not defined by a CronJob or a container (docs/guides/jobs.md). On Docker, set it on docker-driver."`
+	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" secret:"true" doc:"Job definitions as JSON, for jobs that are not defined by a CronJob or a container (docs/guides/jobs.md). On Docker, set it on docker-driver."`
 	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig file. If empty, the scaler uses the pod's service account, or else the kubeconfig that kubectl would use."`
 }
 

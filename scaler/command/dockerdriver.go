@@ -52,7 +52,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		Shared  struct {
 			SecretsDir string   `env:"SECRETS_DIR"`
 			Namespaces []string `env:"NAMESPACES" alias:"SlimFaas__Namespace"`
-			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration"`
+			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" secret:"true"`
 		}
 	}
 	warnings, err := settings.Load(envPrefix, &cfg, terminal.Environ)
