@@ -124,12 +124,11 @@ services:
       EDGE_CORS_BY_DEFAULT: "${EDGE_CORS_BY_DEFAULT:-true}"
       EDGE_DRAIN: 15s
       TMPDIR: /dev/shm # with some runtimes, only root can write to a tmpfs at /tmp
-      Data__DefaultVisibility: Public # anyone who reaches the first port may read and write /data (docs/guides/data.md)
       GOMEMLIMIT: 400MiB
     ports:
       # Publish exactly as many ports as there are edges. With more, Docker gives an edge a different port at each
-      # restart.
-      - "${EDGE_PORTS:-30021}:5000"
+      # restart. To serve other machines, remove 127.0.0.1: from the first line only.
+      - "127.0.0.1:${EDGE_PORTS:-30021}:5000"
       - "127.0.0.1:${EDGE_OPERATOR_PORTS:-30031}:5001"
     shm_size: 64m # buffers workers' responses for slow callers; counts as memory
     healthcheck: {test: [CMD, /edge, health], interval: 10s, timeout: 5s, retries: 3}

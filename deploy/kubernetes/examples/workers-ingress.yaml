@@ -1,5 +1,5 @@
 # Lets workers connect from outside the cluster (docs/guides/workers.md). Apply it in the namespace of SlimFaas.
-# Set EDGE_API_KEYS_FILE and EDGE_WORKERS first, and remove EDGE_WORKERS_OPEN, which the overlay demo has.
+# Set EDGE_API_KEYS_FILE and EDGE_WORKERS first.
 # Edges ping idle workers every 15 s, so the proxy's usual idle timeout closes no connection.
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -26,7 +26,7 @@ import (
 
 const usage = `This image is SlimFaas in one container. It needs the Docker socket:
 
-  docker run -v /var/run/docker.sock:/var/run/docker.sock -p 30021:5000 \
+  docker run -v /var/run/docker.sock:/var/run/docker.sock -p 127.0.0.1:30021:5000 \
     -p 127.0.0.1:30031:5001 -e EDGE_OPERATOR_CIDRS=gateway slimfaas/slimfaas:dev
 
 Functions are served on port 30021, and the dashboard is at http://127.0.0.1:30031/. Publish that port only on

@@ -12,13 +12,6 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
-# Warning: anyone who reaches the NodePort may read and write /data (docs/guides/data.md). Anyone who reaches port 5003
-# may register as a worker and receive that function's calls (docs/guides/workers.md).
-patches:
-  - target: {kind: Deployment, name: slimfaas-edge}
-    patch: |
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: Data__DefaultVisibility, value: Public}}
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: EDGE_WORKERS_OPEN, value: "true"}}
 # The setup Job's name includes the version, because a Job is immutable and a new version may add secrets.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}
