@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,7 +33,7 @@ type installation struct {
 // localTarget is the local stack that a command addresses.
 type localTarget struct {
 	local.Stack
-	url   string    // never a project's port, on which the edge would translate the names again
+	url   string    // of an edge's internal listener
 	scope *up.Scope // nil if names are taken as they are
 
 	// unknownNameErrs says, by resolved name, why the edge may not know it.
@@ -54,7 +55,9 @@ func (connector *edgeConnector) choose(ctx context.Context, names ...string) (*i
 		chosen.namespace = connector.kubernetesNamespace
 	case address != "":
 		chosen.url = address
-		chosen.stack = connector.findStackAt(ctx, address)
+		if chosen.stack = connector.findStackAt(ctx, address); chosen.stack != nil {
+			chosen.url = chosen.stack.url
+		}
 	default:
 		stack, err := connector.findStackOfDirectory(ctx, names)
 		if err != nil {
@@ -86,24 +89,24 @@ func (connector *edgeConnector) findStackAt(ctx context.Context, address string)
 	scope := up.NewScope(up.WorkingDir(connector.environ), connector.environ)
 	if shared, isRunning := local.OpenStack(ctx, scope.StackDir); isRunning {
 		if isEdgePort(shared, port) {
-			return &localTarget{Stack: shared, url: address, scope: scope}
+			return newLocalTarget(shared, port, scope)
 		}
 		if project, ok := readStateFile[wire.LocalProjects](shared, statedir.ProjectsFile).Ports[port]; ok {
-			return &localTarget{Stack: shared, url: shared.Status.URL, scope: up.NewScope(project.Folder, connector.environ)}
+			return newLocalTarget(shared, 0, up.NewScope(project.Folder, connector.environ))
 		}
 	}
 	for _, stack := range localStacks(ctx, connector.environ) {
 		if isEdgePort(stack, port) {
-			return &localTarget{Stack: stack, url: address}
+			return newLocalTarget(stack, port, nil)
 		}
 	}
 	for _, other := range scope.InDedicatedStacks() {
 		if stack, isRunning := local.OpenStack(ctx, other.StackDir); isRunning && isEdgePort(stack, port) {
-			return &localTarget{Stack: stack, url: address}
+			return newLocalTarget(stack, port, nil)
 		}
 	}
 	if service, isRunning := local.OpenService(ctx); isRunning && isEdgePort(service, port) {
-		return &localTarget{Stack: service, url: address}
+		return newLocalTarget(service, port, nil)
 	}
 	return nil
 }
@@ -113,7 +116,7 @@ func (connector *edgeConnector) findStackOfDirectory(ctx context.Context, names 
 	scope := up.NewScope(up.WorkingDir(connector.environ), connector.environ)
 	if slices.ContainsFunc(names, scope.IsQualified) {
 		if shared, isRunning := local.OpenStack(ctx, scope.StackDir); isRunning {
-			return &localTarget{Stack: shared, url: shared.Status.URL, scope: scope}, nil
+			return newLocalTarget(shared, 0, scope), nil
 		}
 	}
 	stacks := localStacks(ctx, connector.environ)
@@ -129,7 +132,7 @@ func (connector *edgeConnector) findStackOfDirectory(ctx context.Context, names 
 		}
 		return findService(ctx), nil
 	case 1:
-		target := &localTarget{Stack: stacks[0], url: stacks[0].Status.URL}
+		target := newLocalTarget(stacks[0], 0, nil)
 		if target.Dir == scope.StackDir {
 			target.scope = scope
 		}
@@ -153,35 +156,50 @@ func (connector *edgeConnector) findOnDefaultPorts(ctx context.Context, shared *
 		stack, isRunning := local.OpenStack(ctx, scope.StackDir)
 		for _, port := range connector.fallbackPorts {
 			if isRunning && isEdgePort(stack, port) {
-				return &localTarget{Stack: stack, url: "http://127.0.0.1:" + strconv.Itoa(port), scope: scope}
+				return newLocalTarget(stack, port, scope)
 			}
 		}
 	}
 	return nil
 }
 
-// findService returns the stack of the systemd service if it runs as this user, and otherwise nil. Like the default
-// ports, on which other users reach it, it prefers the internal port.
+// findService returns the stack of the systemd service if it runs as this user, and otherwise nil.
 func findService(ctx context.Context) *localTarget {
-	stack, isRunning := local.OpenService(ctx)
-	if !isRunning {
-		return nil
+	if stack, isRunning := local.OpenService(ctx); isRunning {
+		return newLocalTarget(stack, 0, nil)
 	}
-	target := &localTarget{Stack: stack, url: stack.Status.URL}
-	if port := readStateFile[map[string]map[string]int](stack, "ports.json")["edge-0"]["internal"]; port > 0 {
-		target.url = "http://127.0.0.1:" + strconv.Itoa(port)
+	return nil
+}
+
+// newLocalTarget addresses the edge that listens on port, or else the first. It uses that edge's internal listener,
+// because no other serves this machine as an operator.
+func newLocalTarget(stack local.Stack, port int, scope *up.Scope) *localTarget {
+	target := &localTarget{Stack: stack, url: stack.Status.URL, scope: scope}
+	portsByProcess := readPorts(stack)
+	if internal := portsByProcess[cmp.Or(findEdgeOnPort(portsByProcess, port), "edge-0")]["internal"]; internal > 0 {
+		target.url = "http://127.0.0.1:" + strconv.Itoa(internal)
 	}
 	return target
 }
 
 // isEdgePort reports whether one of a stack's edges listens on port.
 func isEdgePort(stack local.Stack, port int) bool {
-	for process, byPurpose := range readStateFile[map[string]map[string]int](stack, "ports.json") {
+	return findEdgeOnPort(readPorts(stack), port) != "" || port == loopbackPort(stack.Status.URL)
+}
+
+// readPorts returns the ports of a stack's programs, by process and purpose.
+func readPorts(stack local.Stack) map[string]map[string]int {
+	return readStateFile[map[string]map[string]int](stack, "ports.json")
+}
+
+// findEdgeOnPort returns the name of the edge that listens on port, or "".
+func findEdgeOnPort(portsByProcess map[string]map[string]int, port int) string {
+	for process, byPurpose := range portsByProcess {
 		if strings.HasPrefix(process, "edge-") && slices.Contains(slices.Collect(maps.Values(byPurpose)), port) {
-			return true
+			return process
 		}
 	}
-	return port == loopbackPort(stack.Status.URL)
+	return ""
 }
 
 // parseAddress parses a value of SLIMFAAS_URL, whose scheme is optional. The result is empty if it is invalid.

@@ -50,7 +50,13 @@ type Options struct {
 	// process just before it starts. Tests use it to change the environment, for example to insert a proxy.
 	// See RewriteEnv.
 	Prelude map[string]string
+	// LoopbackIsExternal keeps a local stack's default. Otherwise the stack gets TrustLoopback.
+	LoopbackIsExternal bool
 }
+
+// TrustLoopback is the setting that makes a test an operator on the public port, so that it needs only one address of
+// each edge.
+const TrustLoopback = "EDGE_INTERNAL_CIDRS=127.0.0.0/8,::1/128"
 
 // Cluster is a test's handle on a running stack. Its methods report failures to that test; With returns a
 // handle for another test.
@@ -204,7 +210,11 @@ func (c *Cluster) Run() {
 	}
 	c.supervisorCmd = exec.Command(filepath.Join(c.ensureBinaryDir(), "local"), args...)
 	// By default the stack listens on loopback only. Some tests need to call it from an external address.
-	c.supervisorCmd.Env = append(append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0"), c.opts.Env...)
+	c.supervisorCmd.Env = append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0")
+	if !c.opts.LoopbackIsExternal {
+		c.supervisorCmd.Env = append(c.supervisorCmd.Env, TrustLoopback)
+	}
+	c.supervisorCmd.Env = append(c.supervisorCmd.Env, c.opts.Env...)
 	// Stop the stack if the test binary is killed.
 	c.supervisorCmd.SysProcAttr = child.GroupAttr(syscall.SIGTERM)
 	out, err := c.supervisorCmd.StdoutPipe()

@@ -54,9 +54,14 @@ func freePort(t *testing.T) string {
 // status is 0 if the request fails, and the body is then the error.
 func sendAsVisitor(t *testing.T, method, address, path string, headers ...string) (status int, body string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
+	return sendWithBody(t, method, address, path, "", headers...)
+}
+
+func sendWithBody(t *testing.T, method, address, path, requestBody string, headers ...string) (status int, body string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, strings.NewReader(requestBody))
 	if err != nil {
-		t.Fatal(err)
+		return 0, err.Error()
 	}
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
@@ -100,22 +105,24 @@ func isOpenByManualsTest(t *testing.T, proxyAddr string) bool {
 type localStack struct {
 	*cluster.Cluster
 	edgeAddr   string
+	stackAddr  string // of SLIMFAAS_URL
 	externalIP string
 }
 
-func startLocalStack(t *testing.T, externalIP string, env []string, more ...harness.Function) localStack {
+func startLocalStack(t *testing.T, externalIP string, more ...harness.Function) localStack {
 	t.Helper()
 	echo := newProbeFunction(t).URL
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1,
-		Env:    env,
+		Queues:             1,
+		LoopbackIsExternal: true,
 		Functions: harness.NewRecords(t).FunctionsYAML(append(more,
 			harness.Function{Name: "open", DebugURL: echo},
 			harness.Function{Name: "closed", DebugURL: echo, Annotations: map[string]string{"DefaultVisibility": "Private"}},
 		)...),
 	})
 	s := localStack{Cluster: c, edgeAddr: strings.TrimPrefix(c.URL(0), "http://"), externalIP: externalIP}
-	awaitEcho(t, c, s.edgeAddr, "/function/closed/")
+	s.stackAddr = fmt.Sprint("127.0.0.1:", c.Ports()["edge-0"]["stack"])
+	awaitEcho(t, c, s.stackAddr, "/function/closed/")
 	return s
 }
 
@@ -130,39 +137,6 @@ func (s localStack) startFront(t *testing.T, setup frontSetup) string {
 	address := net.JoinHostPort(s.externalIP, port)
 	awaitEcho(t, s.Cluster, address, "/function/open/", "Host", proxyHost)
 	return address
-}
-
-// checkShut checks that a visitor is external, whichever host name and address it claims.
-func (s localStack) checkShut(t *testing.T, setup frontSetup) {
-	t.Helper()
-	address := s.startFront(t, setup)
-	if isOpenByManualsTest(t, address) {
-		t.Error("the manual's test reaches the private function, want it not to")
-	}
-	for _, host := range []string{address, "localhost", proxyHost} {
-		for _, forged := range []string{"X-Other", "X-Forwarded-For", "X-Real-IP"} {
-			for _, path := range []string{"/function/closed/", "/data/sets", "/explain/open"} {
-				status, body := sendAsVisitor(t, http.MethodGet, address, path, "Host", host, forged, "127.0.0.1")
-				isUnknownToCaddy := status == http.StatusOK && body == ""
-				if status != http.StatusNotFound && !isUnknownToCaddy {
-					t.Errorf("GET %s for %s with a forged %s = %d %s, want 404", path, host, forged, status, body)
-				}
-			}
-		}
-	}
-}
-
-// checkDoctor checks whether doctor reports an untrusted proxy on loopback.
-func (s localStack) checkDoctor(t *testing.T, wantWarning bool) {
-	t.Helper()
-	s.With(t).Eventually(testkit.Deadline, fmt.Sprint("doctor warns of a local proxy: ", wantWarning), func() error {
-		report, _ := harness.RunEdgeClient(t, s.URL(0), "", "doctor", "--json") // it fails for the missing API keys
-		hasEdgeReported := strings.Contains(report, `"no-api-keys"`)
-		if !hasEdgeReported || strings.Contains(report, `"untrusted-local-proxy"`) != wantWarning {
-			return fmt.Errorf("it says %s", report)
-		}
-		return nil
-	})
 }
 
 func exampleSetup(name string) frontSetup {
@@ -186,10 +160,8 @@ func haproxySetup(directives ...string) frontSetup {
 	}
 }
 
-func socatSetup(options string) frontSetup {
-	return func(t *testing.T, edgeAddr, port string) {
-		proxies.Start(t, requireProgram(t, "socat"), "TCP-LISTEN:"+port+",fork,reuseaddr", "TCP:"+edgeAddr+options)
-	}
+func socatSetup(t *testing.T, edgeAddr, port string) {
+	proxies.Start(t, requireProgram(t, "socat"), "TCP-LISTEN:"+port+",fork,reuseaddr,backlog=64", "TCP:"+edgeAddr)
 }
 
 // behindTunnel puts a TCP tunnel in front of a setup.
@@ -197,7 +169,7 @@ func behindTunnel(setup frontSetup) frontSetup {
 	return func(t *testing.T, edgeAddr, port string) {
 		innerPort := freePort(t)
 		setup(t, edgeAddr, innerPort)
-		socatSetup("")(t, "127.0.0.1:"+innerPort, port)
+		socatSetup(t, "127.0.0.1:"+innerPort, port)
 	}
 }
 
@@ -205,61 +177,25 @@ func behindTunnel(setup frontSetup) frontSetup {
 const proxyParams = `proxy_set_header Host $http_host; proxy_set_header X-Real-IP $remote_addr;
 proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;`
 
-// namingSetups tell the edge the visitor's address.
-var namingSetups = map[string]frontSetup{
+// frontSetups are the usual ways to put a local stack on a network.
+var frontSetups = map[string]frontSetup{
 	"our Caddyfile":           exampleSetup("Caddy"),
 	"our nginx.conf":          exampleSetup("nginx"),
 	"our Traefik":             exampleSetup("Traefik"),
 	"our HAProxy":             exampleSetup("HAProxy"),
+	"nginx with proxy_pass":   nginxSetup(""),
+	"nginx with Host":         nginxSetup("proxy_set_header Host $host;"),
+	"nginx with X-Real-IP":    nginxSetup("proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr;"),
+	"nginx with Forwarded":    nginxSetup(`proxy_set_header Forwarded "for=$remote_addr";`),
 	"nginx with proxy_params": nginxSetup(proxyParams),
-	"nginx with X-Real-IP":    nginxSetup("proxy_set_header X-Real-IP $remote_addr;"),
+	"tunnel and nginx":        behindTunnel(nginxSetup(proxyParams)),
+	"HAProxy HTTP":            haproxySetup("mode http"),
 	"HAProxy with forwardfor": haproxySetup("mode http", "option forwardfor"),
+	"HAProxy TCP":             haproxySetup("mode tcp"),
+	"socat":                   socatSetup,
 	"Caddy for any host": func(t *testing.T, edgeAddr, port string) {
 		startCaddy(t, requireProgram(t, "caddy"), t.TempDir(), ":"+port+" {\n\treverse_proxy "+edgeAddr+"\n}\n")
 	},
-}
-
-// hidingSetups do not, so only the manual's remedy shuts them.
-var hidingSetups = map[string]struct{ open, remedied frontSetup }{
-	"tunnel and nginx": {
-		behindTunnel(nginxSetup(proxyParams)), behindTunnel(nginxSetup(proxyParams + "proxy_bind 127.0.0.2;")),
-	},
-	"bare proxy_pass": {nginxSetup(""), nginxSetup("proxy_bind 127.0.0.2;")},
-	"HAProxy HTTP":    {haproxySetup("mode http"), haproxySetup("mode http", "source 127.0.0.2")},
-	"HAProxy TCP":     {haproxySetup("mode tcp"), haproxySetup("mode tcp", "source 127.0.0.2")},
-	"socat":           {socatSetup(""), socatSetup(",bind=127.0.0.2")},
-}
-
-// TestUntrustedProxyOnSameMachine puts real proxies in front of a local stack that lacks EDGE_TRUSTED_PROXIES.
-func TestUntrustedProxyOnSameMachine(t *testing.T) {
-	externalIP := requireExternalIP(t)
-	parallelAfterSharedCluster(t)
-	s := startLocalStack(t, externalIP, nil)
-	for name, setup := range namingSetups {
-		t.Run(name, func(t *testing.T) { s.checkShut(t, setup) })
-	}
-	for name, setup := range hidingSetups {
-		t.Run(name, func(t *testing.T) {
-			if !isOpenByManualsTest(t, s.startFront(t, setup.open)) {
-				t.Error("the manual's test passes, want it to reach the private function")
-			}
-		})
-	}
-	s.checkDoctor(t, true)
-}
-
-func TestRemedyShutsProxiesThatHideVisitors(t *testing.T) {
-	externalIP := requireExternalIP(t)
-	parallelAfterSharedCluster(t)
-	remedy := docpage.Blocks(t, reverseProxyPage, "### Tunnels and proxies that hide the visitor", "sh")[0]
-	s := startLocalStack(t, externalIP, strings.Fields(remedy))
-	for name, setup := range hidingSetups {
-		t.Run(name, func(t *testing.T) { s.checkShut(t, setup.remedied) })
-	}
-	// A visitor's own header must not make doctor advise trusting such a proxy.
-	address := s.startFront(t, hidingSetups["bare proxy_pass"].remedied)
-	sendAsVisitor(t, http.MethodGet, address, "/", "X-Forwarded-For", externalIP)
-	s.checkDoctor(t, false) // which also shows that local programs are still operators
 }
 
 // relaySetups are frontends that pass /stock on to the private function, with their caller's forwarding headers.
@@ -311,8 +247,8 @@ func installPackages(t *testing.T, packages ...string) (dir string) {
 	return dir
 }
 
-// TestLocalRelayStaysInternal checks who can reach a private function through a frontend on the same machine. With
-// SLIMFAAS_FULL=1, the frontends include Vite and Next.js.
+// TestLocalRelayStaysInternal checks who can reach a private function through a frontend that calls SLIMFAAS_URL.
+// With SLIMFAAS_FULL=1, the frontends include Vite and Next.js.
 func TestLocalRelayStaysInternal(t *testing.T) {
 	externalIP := requireExternalIP(t)
 	parallelAfterSharedCluster(t)
@@ -327,20 +263,12 @@ func TestLocalRelayStaysInternal(t *testing.T) {
 		functions = append(functions,
 			harness.Function{Name: name, DebugURL: "http://127.0.0.1:" + ports[name], HealthCheckYAML: "path: /stock"})
 	}
-	s := startLocalStack(t, externalIP, nil, functions...)
+	s := startLocalStack(t, externalIP, functions...)
 	for _, name := range names {
-		relaySetups[name](t, s.edgeAddr, ports[name])
+		relaySetups[name](t, s.stackAddr, ports[name])
 		awaitEcho(t, s.Cluster, "127.0.0.1:"+ports[name], "/stock") // as for a frontend outside the stack
 		awaitEcho(t, s.Cluster, s.edgeAddr, "/function/"+name+"/stock")
 	}
-	if os.Getuid() == 0 {
-		output, err := exec.CommandContext(t.Context(), "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups",
-			"curl", "-sS", "--noproxy", "*", s.URL(0)+"/function/closed/").CombinedOutput()
-		if !strings.Contains(string(output), echoMarker) {
-			t.Errorf("another user's curl got %s, %v, want the private function's response", output, err)
-		}
-	}
-	s.checkDoctor(t, false)
 
 	directAddr := strings.Replace(s.edgeAddr, "127.0.0.1", externalIP, 1)
 	for _, name := range names {
@@ -352,7 +280,6 @@ func TestLocalRelayStaysInternal(t *testing.T) {
 			t.Errorf("%s: status for a direct caller on the network = %d, want %d", name, got, want)
 		}
 	}
-	s.checkDoctor(t, true)
 
 	proxyAddr := s.startFront(t, exampleSetup("nginx"))
 	for _, name := range names {

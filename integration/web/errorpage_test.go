@@ -57,8 +57,7 @@ func TestOpenLinkLeadsToTheOutputOfTheFailedRun(t *testing.T) {
 	page.waitFor("the error page has no output",
 		"document.title.startsWith('503 ') && !"+jsPageContains("SyntaxError"))
 	page.saveForReview("error page from the dashboard")
-	page.waitFor("its link is followed", jsClickLink("Show the function's output"))
-	page.waitFor("the output begins with the run that failed",
-		`/^--- \S+ started, pid \d+\nSyntaxError/.test(document.querySelector('pre')?.innerText)`)
-	page.saveForReview("error page with output")
+	page.waitFor("its link is followed", jsClickLink("See the function's output in the dashboard"))
+	page.waitFor("the dashboard shows the output", jsPageContains("SyntaxError: missing bracket"))
+	page.saveForReview("dashboard with output")
 }

@@ -112,8 +112,7 @@ func (e *Edge) addMissingSleepTimes(ctx context.Context, o *overview) {
 }
 
 // functionURL returns the URL of f, only its path if the public address is unknown, or "" if it takes no HTTP
-// calls. It never uses the internal port, where a function's scripts would run in a browser with the
-// permissions of an operator.
+// calls. It uses the internal port only if the edge names it, because pages are sandboxed there.
 func (o *overview) functionURL(f *listedFunction) string {
 	if f.TCPOnly || f.Unreachable != "" {
 		return ""

@@ -198,6 +198,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.NoWakePaths, spec.NoWakePathStatuses, spec.NoWakeHeaders = reader.readNoWakePaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
 	spec.Hosts, spec.HostPaths = reader.readHosts()
+	spec.HasOwnHost = len(reader.stringList(AnnotationHost)) > 0
 	reader.readPorts(&spec)
 	reader.readStreams(&spec)
 	if !allRulesUnderstood {

@@ -1,6 +1,10 @@
 package function
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
 
 // HostEntries returns all entries of SlimFaas/Host: Hosts, with an empty path, followed by HostPaths.
 func (s *Specification) HostEntries() []HostPath {
@@ -20,6 +24,15 @@ func (s *Specification) PrimaryHost() string {
 		}
 	}
 	return ""
+}
+
+// SetAddedHost records which entry of the function's SlimFaas/Host a local stack has added. It does nothing if host is
+// empty.
+func (s *Specification) SetAddedHost(host string, annotations map[string]string) {
+	if host != "" {
+		s.AddedHost = host
+		s.HasOwnHost = len(typed.SplitList(annotations[AnnotationHost], nil)) > 1
+	}
 }
 
 // SetHostEntries is the inverse of HostEntries: it replaces Hosts and HostPaths.

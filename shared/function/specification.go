@@ -71,6 +71,8 @@ type Specification struct {
 	HostPaths []HostPath `json:"HostPaths,omitempty"`
 	// AddedHost (extension) is the one of Hosts that `slimfaas up` has added, if any.
 	AddedHost string `json:"AddedHost,omitempty"`
+	// HasOwnHost (extension) is true if the owner has written SlimFaas/Host, even if none of its entries applies.
+	HasOwnHost bool `json:"HasOwnHost,omitempty"`
 	// Listen (extension) lists the edge ports that the function asks for, and TCPOptions (extension) configures
 	// its TCP ports. Edges act on neither: they open the ports that the scaler grants in the function's record.
 	Listen     []ListenPort `json:"Listen,omitempty"`

@@ -77,7 +77,7 @@ type Watcher struct {
 	Next chan []byte
 }
 
-// Options configures a Server. Runs, Joins, Consumers, Restart, Reload, SaveOwners and URL are optional.
+// Options configures a Server. Backend, Token, Name and Log are required.
 type Options struct {
 	Backend Backend
 	Runs    Runs   // nil if this agent runs no jobs
@@ -97,6 +97,8 @@ type Options struct {
 	Reload func(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error)
 	// SaveOwners stores which function has which host name and edge port. If it is nil, the route is absent.
 	SaveOwners func(owners wire.LocalOwners)
+	// InternalGroups serves wire.LocalPathInternalGroups. If it is nil, the route is absent.
+	InternalGroups func() []int
 }
 
 // Server serves the agent API.
@@ -151,8 +153,15 @@ func New(o Options) *Server {
 	if o.Joins != nil {
 		mux.HandleFunc("POST "+wire.LocalPathJoin, s.handleJoin)
 	}
+	root := http.NewServeMux()
+	root.Handle("/", s.requireToken(mux))
+	if o.InternalGroups != nil {
+		root.HandleFunc("GET "+wire.LocalPathInternalGroups, func(w http.ResponseWriter, _ *http.Request) {
+			writeJSON(w, http.StatusOK, o.InternalGroups())
+		})
+	}
 	s.http = &http.Server{
-		Handler:           s.requireToken(mux),
+		Handler:           root,
 		ReadHeaderTimeout: readTimeout,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,

@@ -132,20 +132,33 @@ func NewClient(stateDir, token string) *Client {
 }
 
 // Status returns all components and functions.
-func (c *Client) Status(ctx context.Context) (wire.LocalStatus, error) {
-	var status wire.LocalStatus
-	resp, err := c.do(ctx, http.MethodGet, wire.LocalPathStatus, nil)
+func (c *Client) Status(ctx context.Context) (status wire.LocalStatus, err error) {
+	err = c.getJSON(ctx, wire.LocalPathStatus, "the status", &status)
+	return status, err
+}
+
+// InternalProcessGroups returns the process groups of the trusted functions and job runs.
+func (c *Client) InternalProcessGroups(ctx context.Context) (groups []int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	err = c.getJSON(ctx, wire.LocalPathInternalGroups, "the process groups", &groups)
+	return groups, err
+}
+
+// getJSON decodes the response to a GET request into result. subject names it in errors.
+func (c *Client) getJSON(ctx context.Context, path, subject string, result any) error {
+	resp, err := c.do(ctx, http.MethodGet, path, nil)
 	if err != nil {
-		return status, err
+		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return status, fmt.Errorf("getting the status: unexpected response %s", resp.Status)
+		return fmt.Errorf("getting %s: unexpected response %s", subject, resp.Status)
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 16<<20)).Decode(&status); err != nil {
-		return status, fmt.Errorf("reading the status: %w", err)
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 16<<20)).Decode(result); err != nil {
+		return fmt.Errorf("reading %s: %w", subject, err)
 	}
-	return status, nil
+	return nil
 }
 
 // PostScaleRequest posts a scale or wake request to path. It returns the HTTP status and the function's current state,

@@ -69,6 +69,7 @@ type conn struct {
 	awaitsNetHTTPRead atomic.Bool                        // passed to or from net/http, with unread readAhead
 	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the client disconnects; see requestContext
 	handlerCache      atomic.Value                       // see ConnCache
+	mark              atomic.Uint32                      // see ConnMark
 	resource          atomic.Pointer[io.Closer]          // see ConnResource
 	crlfSkipper       crlfSkipper                        // skips line ends between two fast path requests
 
@@ -292,6 +293,27 @@ func ConnCache(r *http.Request) *atomic.Value {
 		return &c.handlerCache
 	}
 	return nil
+}
+
+// ConnMark returns a number in which a handler can note a fact about the connection of r. It starts as 0, and unlike
+// ConnCache it lasts as long as the connection. The result is nil if r was not received by a Server.
+func ConnMark(r *http.Request) *atomic.Uint32 {
+	if c := requestConn(r); c != nil {
+		return &c.mark
+	}
+	return nil
+}
+
+// ConnEnds returns the addresses of the connection of r. server is zero while an EventLoop serves r, and both are if r
+// was not received by a Server.
+func ConnEnds(r *http.Request) (client, server netip.AddrPort) {
+	c := requestConn(r)
+	if c == nil {
+		return client, server
+	}
+	remote, _ := c.remoteAddr.(*net.TCPAddr)
+	local, _ := c.TCPConn.LocalAddr().(*net.TCPAddr)
+	return remote.AddrPort(), local.AddrPort()
 }
 
 // ConnOpenedAt returns when the connection of r was accepted, or the zero time if r was not received by a Server.

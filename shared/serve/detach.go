@@ -203,6 +203,7 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 		upload:           d.upload,
 	}
 	c.isExempt.Store(old.isExempt.Load())
+	c.mark.Store(old.mark.Load())
 	c.onFastPath.Store(true)
 	c.bytesRead.Store(int64(len(readAhead))) // so that the connection does not count as unused
 	if stillOpen := d.fastPath.server.conns.replace(old, c); !stillOpen || err != nil {

@@ -4,6 +4,10 @@ package wire
 // a body → the error of each port that could not be opened, by number.
 const LocalPathReloadProjects = "/reload-projects"
 
+// LocalPathInternalGroups is the route of the supervisor from which edges learn whom to trust: GET → the process groups
+// of trusted functions and job runs. It needs no token, because it reveals only what ps does.
+const LocalPathInternalGroups = "/v1/internal-groups"
+
 // LocalSharedNamespace is the namespace of the stack that `slimfaas up` shares between projects. A name that is
 // qualified with it, such as api.slimfaas, means the same in every project.
 const LocalSharedNamespace = "slimfaas"

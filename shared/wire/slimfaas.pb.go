@@ -5408,11 +5408,11 @@ type AccessSettings struct {
 	// relayed_past_rules names the functions whose private path or API key a request has passed because a replica relayed it.
 	RelayedPastRules []string     `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
 	ProxyNames       []*ProxyName `protobuf:"bytes,7,rep,name=proxy_names,json=proxyNames,proto3" json:"proxy_names,omitempty"`
-	// untrusted_local_proxy is a loopback address that is no trusted proxy, and has recently forwarded the request of
-	// another machine.
-	UntrustedLocalProxy string `protobuf:"bytes,8,opt,name=untrusted_local_proxy,json=untrustedLocalProxy,proto3" json:"untrusted_local_proxy,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// called_at_other_address names the functions that have recently refused an external caller outside their own address.
+	CalledAtOtherAddress []string `protobuf:"bytes,9,rep,name=called_at_other_address,json=calledAtOtherAddress,proto3" json:"called_at_other_address,omitempty"`
+	KeyFileProblems      []string `protobuf:"bytes,10,rep,name=key_file_problems,json=keyFileProblems,proto3" json:"key_file_problems,omitempty"` // each names a file, and never quotes it
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *AccessSettings) Reset() {
@@ -5501,11 +5501,18 @@ func (x *AccessSettings) GetProxyNames() []*ProxyName {
 	return nil
 }
 
-func (x *AccessSettings) GetUntrustedLocalProxy() string {
+func (x *AccessSettings) GetCalledAtOtherAddress() []string {
 	if x != nil {
-		return x.UntrustedLocalProxy
+		return x.CalledAtOtherAddress
 	}
-	return ""
+	return nil
+}
+
+func (x *AccessSettings) GetKeyFileProblems() []string {
+	if x != nil {
+		return x.KeyFileProblems
+	}
+	return nil
 }
 
 // ProxyName is a DNS name in EDGE_TRUSTED_PROXIES, as one edge resolves it.
@@ -11646,7 +11653,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
 	"\trejecting\x18\x03 \x01(\bR\trejecting\x12*\n" +
-	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\x8f\x03\n" +
+	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xc4\x03\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -11658,8 +11665,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x12,\n" +
 	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\x127\n" +
 	"\vproxy_names\x18\a \x03(\v2\x16.slimfaas.v1.ProxyNameR\n" +
-	"proxyNames\x122\n" +
-	"\x15untrusted_local_proxy\x18\b \x01(\tR\x13untrustedLocalProxy\"\x80\x01\n" +
+	"proxyNames\x125\n" +
+	"\x17called_at_other_address\x18\t \x03(\tR\x14calledAtOtherAddress\x12*\n" +
+	"\x11key_file_problems\x18\n" +
+	" \x03(\tR\x0fkeyFileProblemsJ\x04\b\b\x10\t\"\x80\x01\n" +
 	"\tProxyName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +

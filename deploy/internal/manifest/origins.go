@@ -16,10 +16,11 @@ import (
 func corsAndHostAnnotations(environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {
-		switch name, value, _ := strings.Cut(line, "="); name {
-		case "EDGE_CORS_ALLOW_ORIGIN":
+		_, hasOrigins := annotations[function.AnnotationCorsAllowOrigin]
+		switch name, value, _ := strings.Cut(line, "="); {
+		case name == "EDGE_CORS_ALLOW_ORIGIN", !hasOrigins && strings.EqualFold(name, "SlimFaas__CorsAllowOrigin"):
 			annotations[function.AnnotationCorsAllowOrigin] = value
-		case "EDGE_OWN_HOSTS":
+		case name == "EDGE_OWN_HOSTS":
 			annotations[function.AnnotationOwnHosts] = value
 		}
 	}

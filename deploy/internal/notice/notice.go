@@ -23,6 +23,12 @@ func ProcessOwner(name string) Owner { return Owner("process " + name) }
 // JobOwner returns the Owner of a job's runs.
 func JobOwner(name string) Owner { return Owner("job " + name) }
 
+// Function returns the name of the function that o is, if it is one.
+func (o Owner) Function() (name string, ok bool) { return strings.CutPrefix(string(o), "function ") }
+
+// IsJob reports whether o is a job.
+func (o Owner) IsJob() bool { return strings.HasPrefix(string(o), "job ") }
+
 // Format returns the line for a notice, without a line break.
 func Format(owner Owner, text string) string {
 	return string(owner) + ": " + strings.ReplaceAll(text, "\n", " ")

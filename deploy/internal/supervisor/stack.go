@@ -37,7 +37,7 @@ type stack struct {
 
 func newStack(o Options, state stackdir.Dir, programs *components.Set, processManager *process.Manager) *stack {
 	m := o.Manifest
-	url := programs.Edges().URL()
+	url := programs.Edges().StackURL()
 	s := &stack{opts: o, state: state, components: programs, portAllocator: ports.NewAllocator(m.Ports.From, m.Ports.To)}
 	functions := m.Functions
 	if o.DockerDriverDir == "" {
@@ -102,6 +102,8 @@ func (s *stack) serve(ctx context.Context, cancel context.CancelCauseFunc, token
 		Name:      s.opts.Manifest.Name,
 		URL:       s.components.Edges().URL(),
 		Log:       s.opts.Log,
+
+		InternalGroups: s.internalGroups,
 	}
 	if s.opts.AcceptClients {
 		var err error
@@ -138,13 +140,24 @@ func (s *stack) serve(ctx context.Context, cancel context.CancelCauseFunc, token
 	return err
 }
 
+// internalGroups returns the process groups that are internal callers on every port. Those of the manifest's processes
+// are not, because a process may be a proxy or a tunnel.
+func (s *stack) internalGroups() (groups []int) {
+	for group, owner := range s.starter.ProcessManager.GroupOwners() {
+		name, isFunction := owner.Function()
+		if owner.IsJob() || (isFunction && !s.fleet.IsUntrusted(name)) {
+			groups = append(groups, group)
+		}
+	}
+	return groups
+}
+
 // run starts all processes, waits for ctx, and stops them in order.
 func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAPI func(context.Context) error) error {
 	// The API outlives ctx, because the scalers use it until they have stopped.
 	apiCtx, stopAPI := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAPI()
 	var wg sync.WaitGroup
-	s.components.ForwardPorts(ctx, &wg)
 	s.components.Start(s.starter, cancel)
 	wg.Go(func() {
 		if err := serveAPI(apiCtx); err != nil {

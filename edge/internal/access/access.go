@@ -17,8 +17,10 @@ import (
 )
 
 // Rules holds the configured networks and host names. With the zero value, no proxy is trusted, and only
-// loopback callers on the internal listener have permissions.
+// 127.0.0.1 and ::1 on the internal listener have permissions.
 type Rules struct {
+	// IsLocalStack is true if the functions are processes on the edge's machine. TCP ports then admit its programs.
+	IsLocalStack bool
 	// TrustedProxies are the proxies whose X-Forwarded-For header is trusted.
 	TrustedProxies []netip.Prefix
 	// NamedProxies are further trusted proxies. It is nil if no DNS name is configured.
@@ -58,6 +60,8 @@ type Request struct {
 	UserAgent string
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
+	// OnStackPort is true if it arrived on a port that a local stack gives to its programs as SLIMFAAS_URL.
+	OnStackPort bool
 	// OnPort is true if it arrived on a function's port. If that is the port of a Kubernetes Service, ServiceHost is
 	// the Service's NAME.NAMESPACE.
 	OnPort      bool
@@ -71,18 +75,21 @@ type Caller struct {
 	Addr netip.Addr
 	// ViaTrustedProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
 	ViaTrustedProxy bool
-	// isLocalProxy is true if Addr is on loopback and no trusted proxy, and forwards the request of another
-	// machine. It may be a proxy that the configuration lacks, or a function that passes its caller's headers on.
+	// isLocalProxy is true if Addr is on loopback, and forwards the request of another machine. It may be a proxy that
+	// is not trusted or sets no X-Forwarded-For, or a function that passes its caller's headers on.
 	isLocalProxy bool
+	// isLocal is true if the request is from this machine and for a name of the edge, as far as it shows. A tunnel's
+	// visitor can look the same, so this grants nothing but directions to the internal listener.
+	isLocal bool
 	// mayBeProxy is true if Addr forwards the request, and is a local proxy, or could be a named proxy that
 	// DNS does not show yet, or no longer. Its visitors must not get the permissions of its address.
 	mayBeProxy bool
 	// fromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
 	// permissions from its address, even if a function's replica has the same address.
 	fromWebPage bool
-	// isInternal is true if the caller may call every private function, because it is in InternalNetworks or
-	// is a loopback caller on the internal listener. A function's replica is not covered by this field: it
-	// may call only the private functions of its own namespace.
+	// isInternal is true if the caller may call every private function: it is in InternalNetworks, a program of this
+	// machine on the internal listener or a stack's port, or a process of a local function or job run. A pod or container
+	// is not covered by this field: it may call only the private functions of its own namespace.
 	isInternal bool
 	// isOperator is true if the caller's address makes it an operator. NewPrincipal also sets it for
 	// callers that present an operator's API key.
@@ -97,58 +104,62 @@ type Caller struct {
 // Loopback and the configured networks grant permissions only if the Host header names this edge: as an IP
 // address, localhost or a subdomain of it, a name without dots, the DNS name of a Kubernetes Service, or one
 // of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
-// the edge, so that the Host header is the only sign that a request comes from that page. A loopback request
-// with any other host name is also marked fromWebPage. Otherwise it would get a replica's permissions on a
-// laptop, where replicas share the loopback address with the browser. The same holds for a loopback request that is
-// forwarded for another machine.
+// the edge, so that the Host header is the only sign that a request comes from that page.
+//
+// Loopback grants nothing on the public listener unless InternalNetworks lists it, because proxies and tunnels connect
+// from there too.
 func (r Rules) Identify(request Request) Caller {
-	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
-	if !caller.ViaTrustedProxy {
+	peer := normalizeAddr(request.PeerAddr)
+	caller := r.resolveForwardedFor(peer, request.ForwardedFor)
+	if !caller.ViaTrustedProxy || r.TrustsProxy(caller.Addr) { // no client is known, so trust changes nothing
 		caller.mayBeProxy = r.NamedProxies != nil && request.HasForwardingHeaders
-		caller.isLocalProxy = caller.Addr.IsLoopback() && isForwardedForOtherMachine(request)
 	}
+	caller.isLocalProxy = caller.Addr.IsLoopback() && isForwardedForOtherMachine(request)
+	caller.mayBeProxy = caller.mayBeProxy || caller.isLocalProxy
 	caller.onInternalListener = request.OnInternalListener
 	caller.mayBeRelay = request.OnPort && !caller.ViaTrustedProxy && !r.hasProxyName(caller.Addr)
-	isLoopback := caller.Addr.IsLoopback()
+
+	// A loopback address that a proxy reports is on the proxy's machine, and gets no more than the proxy's own.
+	callerIs := func(matches func(netip.Addr) bool) bool {
+		return matches(caller.Addr) && (!caller.Addr.IsLoopback() || matches(peer))
+	}
 	hostIsTrusted := (r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)) ||
 		isServiceHostOfProgram(request)
-	hasOperatorAddress := request.OnInternalListener && (isLoopback || r.isOperatorAddress(caller.Addr))
+	isOnThisMachine := callerIs(IsLocalhost)
+	hasOperatorAddress := request.OnInternalListener && callerIs(r.isOperatorAddress)
+	caller.isLocal = isOnThisMachine && hostIsTrusted && !caller.mayBeProxy
 	switch {
-	case isFromWebPage(request), isLoopback && !hostIsTrusted:
+	case isFromWebPage(request):
 		caller.fromWebPage = true
 	case IsBrowserWithoutOrigin(request):
 		caller.fromWebPage = !hasOperatorAddress || isLoopbackAlias(request.Host)
 	}
-	if caller.mayBeProxy && (isLoopback || r.hasProxyName(caller.Addr)) {
+	if caller.mayBeProxy && r.hasProxyName(caller.Addr) {
 		caller.fromWebPage = true // a replica has this address too, and must not lend its permissions
-		caller.mayBeRelay = false
 	}
-	if caller.isLocalProxy {
-		caller.mayBeProxy = true
-		caller.fromWebPage = true // for the same reason
-	}
-	if caller.fromWebPage || caller.mayBeProxy || !hostIsTrusted || !caller.Addr.IsValid() {
+	if caller.fromWebPage || caller.mayBeProxy || !hostIsTrusted {
 		return caller
 	}
-	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
-	caller.isInternal = inInternalNetwork || (request.OnInternalListener && isLoopback)
+	inInternalNetwork := callerIs(func(a netip.Addr) bool { return anyPrefixContains(r.InternalNetworks, a) })
+	onLocalPort := request.OnInternalListener || request.OnStackPort
+	caller.isInternal = inInternalNetwork || (onLocalPort && isOnThisMachine)
 	if request.OnInternalListener {
 		caller.isOperator = hasOperatorAddress
 	} else {
-		caller.isOperator = r.OperatorsOnPublic && isLoopback && inInternalNetwork
+		caller.isOperator = r.OperatorsOnPublic && caller.Addr.IsLoopback() && inInternalNetwork
 	}
 	return caller
 }
 
 func (r Rules) isOperatorAddress(addr netip.Addr) bool {
 	isGateway := r.OperatorGateway != nil && addr.IsValid() && addr.Unmap() == r.OperatorGateway()
-	return isGateway || anyPrefixContains(r.OperatorNetworks, addr)
+	return IsLocalhost(addr) || isGateway || anyPrefixContains(r.OperatorNetworks, addr)
 }
 
-// IsSharedAddress reports whether many callers may share an address, because it is a trusted proxy or in an
-// internal network.
+// IsSharedAddress reports whether many callers may share an address, because it is a trusted proxy, in an
+// internal network, or that of a local stack's programs.
 func (r Rules) IsSharedAddress(addr netip.Addr) bool {
-	return r.TrustsProxy(addr) || anyPrefixContains(r.InternalNetworks, addr)
+	return r.TrustsProxy(addr) || anyPrefixContains(r.InternalNetworks, addr) || (r.IsLocalStack && IsLocalhost(addr))
 }
 
 // IsBrowserWithoutOrigin reports whether a request comes from a browser and has neither Sec-Fetch-Site nor
@@ -215,12 +226,12 @@ func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 		slices.Contains(r.EdgeHostNames, name) {
 		return false
 	}
-	return isLocalhost(caller) || strings.HasPrefix(request.UserAgent, "Mozilla/")
+	return IsLocalhost(caller) || strings.HasPrefix(request.UserAgent, "Mozilla/")
 }
 
-// isLocalhost reports whether addr is that of this machine's own processes. Sidecar proxies connect from other loopback
+// IsLocalhost reports whether addr is that of this machine's own processes. Sidecar proxies connect from other loopback
 // addresses, such as 127.0.0.6.
-func isLocalhost(addr netip.Addr) bool {
+func IsLocalhost(addr netip.Addr) bool {
 	return addr == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || addr == netip.IPv6Loopback()
 }
 
@@ -234,7 +245,7 @@ func (r Rules) IsEdgeHost(host string) bool {
 // resolveForwardedFor finds the client address by walking X-Forwarded-For from right to left, for as long as
 // the current address is a trusted proxy. values are the header's values, in order.
 func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
-	caller := Caller{Addr: normalizeAddr(peer)}
+	caller := Caller{Addr: peer}
 	caller.ViaTrustedProxy = r.TrustsProxy(caller.Addr)
 	if !caller.ViaTrustedProxy {
 		return caller
@@ -255,9 +266,6 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 			caller.Addr = parseForwardedAddr(entry)
 			if !r.TrustsProxy(caller.Addr) {
 				caller.mayBeProxy = r.NamedProxies != nil && (hasMoreEntries || i > 0)
-				if isLocalhost(caller.Addr) { // the entries before its own are what it has sent to the trusted proxy
-					caller.isLocalProxy = namesOtherMachine(line) || slices.ContainsFunc(values[:i], namesOtherMachine)
-				}
 				return caller
 			}
 		}

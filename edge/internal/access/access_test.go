@@ -14,6 +14,7 @@ func TestInternalCallerByAddress(t *testing.T) {
 		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28"), netip.MustParsePrefix("2001:db8::1/128")},
 		InternalNetworks: []netip.Prefix{
 			netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("10.0.0.1/32"),
+			netip.MustParsePrefix("fd00::1/128"),
 		},
 	}
 	for _, c := range []struct {
@@ -40,8 +41,9 @@ func TestInternalCallerByAddress(t *testing.T) {
 		{"trusted proxy without X-Forwarded-For", "192.0.2.1:1", nil, false, "192.0.2.1"},
 		{"empty list entries", "192.0.2.1:1", []string{" , 10.0.0.1 , "}, true, "10.0.0.1"},
 		{"forwarded address with port", "192.0.2.1:1", []string{"10.0.0.1:8080"}, true, "10.0.0.1"},
-		{"IPv6 in brackets", "[2001:db8::1]:1", []string{"[::1]"}, true, "::1"},
-		{"IPv6 in brackets with port", "[2001:db8::1]:1", []string{"[::1]:99"}, true, "::1"},
+		{"IPv6 in brackets", "[2001:db8::1]:1", []string{"[fd00::1]"}, true, "fd00::1"},
+		{"IPv6 in brackets with port", "[2001:db8::1]:1", []string{"[fd00::1]:99"}, true, "fd00::1"},
+		{"loopback of a proxy's own machine", "192.0.2.1:1", []string{"127.0.0.1"}, false, "127.0.0.1"},
 		{"an invalid address ends the chain", "192.0.2.1:1", []string{"10.0.0.1, unknown"}, false, "invalid IP"},
 		{"peer without an IP address", "@", nil, false, "invalid IP"},
 		{"IPv6 zone is removed", "[fe80::1%eth0]:1", nil, false, "fe80::1"},
@@ -80,6 +82,7 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 	const browserAgent = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, " +
 		"like Gecko) Chrome/149.0.0.0 Safari/537.36"
 	clusterRules := access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	localRules := access.Rules{IsLocalStack: true, OperatorsOnPublic: true}
 	const internal, operator, both, neither = "internal", "operator", "internal operator", ""
 	for _, c := range []struct {
 		name                    string
@@ -117,6 +120,9 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 			neither, ""},
 		{"loopback peer (sidecar) on the public listener", clusterRules, "127.0.0.1", false, "localhost:5000", "", "",
 			neither, ""},
+		{"sidecar on the internal listener", clusterRules, "127.0.0.6", true, "localhost:5001", "", "", neither, ""},
+		{"local stack's public listener", localRules, "127.0.0.1", false, "localhost:30021", "", "", neither, ""},
+		{"local stack's internal listener", localRules, "127.0.0.1", true, "localhost:30031", "", "", both, ""},
 		{"operator network on the internal listener", clusterRules, "172.18.0.1", true, "127.0.0.1:5001", "", "",
 			operator, ""},
 		{"operator network on the public listener", clusterRules, "172.18.0.1", false, "127.0.0.1:5000", "", "",
@@ -147,24 +153,43 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 	}
 }
 
-// On a laptop, replicas share the browser's address, so a DNS rebinding attack must not gain a replica's
-// permissions.
-func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
+// A stack's port, and a connection of one of its processes, make a program internal, but nothing that it relays for a
+// web page or another machine.
+func TestLocalProgramsAreInternalButNoOperators(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		peer, host      string
-		wantFromWebPage bool
+	rules := access.Rules{IsLocalStack: true, OperatorsOnPublic: true}
+	for name, c := range map[string]struct {
+		change       func(*access.Request)
+		wantInternal bool
 	}{
-		{"127.0.0.1", "evil.example:30021", true},
-		{"::1", "evil.example", true},
-		{"127.0.0.1", "localhost:30021", false},
-		{"10.244.1.7", "faas.example.com", false}, // a replica that calls through an ingress
+		"program":          {func(*access.Request) {}, true},
+		"local caller":     {func(r *access.Request) { r.ForwardedFor = []string{"127.0.0.1"} }, true},
+		"other machine":    {func(r *access.Request) { r.ForwardedFor = []string{"203.0.113.7"} }, false},
+		"web page":         {func(r *access.Request) { r.FetchSite = "cross-site" }, false},
+		"foreign host":     {func(r *access.Request) { r.Host = "evil.example:30021" }, false},
+		"another loopback": {func(r *access.Request) { r.PeerAddr = netip.MustParseAddr("127.0.0.2") }, false},
 	} {
-		if got := (access.Rules{}).Identify(access.Request{
-			PeerAddr: netip.MustParseAddr(c.peer),
-			Host:     c.host,
-		}).FromWebPage(); got != c.wantFromWebPage {
-			t.Errorf("%s as %s counts as a page: %v, want %v", c.peer, c.host, got, c.wantFromWebPage)
+		for _, onStackPort := range []bool{true, false} {
+			request := access.Request{PeerAddr: netip.MustParseAddr("127.0.0.1"), Host: "localhost", OnStackPort: onStackPort}
+			c.change(&request)
+			p := access.NewPrincipal(rules.Identify(request), access.Keys{}, access.Settings{}, nil)
+			if !onStackPort {
+				p.TrustLocalProcess()
+			}
+			if p.IsInternal() != c.wantInternal || p.IsOperator() {
+				t.Errorf("%s, on the stack's port %t: internal, operator = %t, %t, want %t, false",
+					name, onStackPort, p.IsInternal(), p.IsOperator(), c.wantInternal)
+			}
+		}
+	}
+}
+
+func TestTCPPortsAdmitThisMachineOnlyInLocalStack(t *testing.T) {
+	t.Parallel()
+	for _, isLocalStack := range []bool{false, true} {
+		client := access.Rules{IsLocalStack: isLocalStack}.TCPPrincipal(netip.MustParseAddr("127.0.0.1"), nil)
+		if got := client.May(access.Connect); got != isLocalStack {
+			t.Errorf("May(Connect) with IsLocalStack %t = %t, want the same", isLocalStack, got)
 		}
 	}
 }

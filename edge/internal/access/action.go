@@ -13,7 +13,8 @@ type Action uint8
 const (
 	// Each route names one of these actions, and the request pipeline decides it before the handler runs.
 
-	ReadStatus     Action = iota + 1 // read the overview, the functions' status, health or metrics
+	ReadStatus     Action = iota + 1 // read the overview, the functions' status or health
+	ReadMetrics                      // read /metrics
 	LoadDashboard                    // load the dashboard's static files
 	Call                             // call a path of a function, or report the result of an async call
 	FindCall                         // look up an async call, for ManageCall or ReadResult
@@ -75,6 +76,8 @@ type Resource struct {
 	Path string
 	// IsPreflight marks a CORS preflight request, with which browsers send no key.
 	IsPreflight bool
+	// BypassesOwnAddress marks a call of a function that has a host name or Service of its own, at another address.
+	BypassesOwnAddress bool
 	// IsStreamDelivery marks an async call that delivers a stream message.
 	IsStreamDelivery bool
 	// HasPrivatePath marks an async call whose path is private, whatever Path says.

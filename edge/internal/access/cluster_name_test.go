@@ -7,7 +7,7 @@ import (
 
 func TestLookalikeServiceNameGivesBrowsersNoPermissions(t *testing.T) {
 	rules := Rules{
-		OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+		OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("127.0.0.6/32")},
 		EdgeHostNames:    []string{"edge.svc.corp.example"},
 	}
 	for _, c := range []struct {

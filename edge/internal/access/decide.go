@@ -14,6 +14,7 @@ const (
 	Deny               Decision = iota // respond as if the resource did not exist
 	DenyNoKey                          // an API key is required
 	DenyKeyHolder                      // the API key is valid, but not for this function
+	DenyOtherAddress                   // the function serves external callers only at its own address
 	DenyPrivatePath                    // the subscription is public, but a rule makes the path private
 	DenyOtherNamespace                 // the publisher is a replica or a job run in another namespace
 	Allow
@@ -35,6 +36,8 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 	switch action {
 	case ReadStatus, FindCall, ListJobs:
 		return Allow
+	case ReadMetrics:
+		return allowIf(p.onInternalListener || p.isInternalToAny())
 	case LoadDashboard:
 		return allowIf(p.onInternalListener)
 	case Operate:
@@ -96,6 +99,13 @@ func decideCall(p *Principal, r Resource) Decision {
 	spec := r.Function.Spec()
 	isPublic := spec.PathVisibility(r.Path) == function.Public
 	needsKey := spec.RequireKey && !r.IsPreflight
+	// A proxy may ask for a login only at the function's own address. A required key protects it at every address.
+	if isPublic && r.BypassesOwnAddress && !spec.RequireKey {
+		if p.isOperator || p.isInternalTo(r.Function) {
+			return Allow
+		}
+		return DenyOtherAddress
+	}
 	switch {
 	case isPublic && !needsKey, p.isInternalTo(r.Function):
 		return Allow
@@ -200,7 +210,7 @@ func maySee(p *Principal, action Action, f Function) bool {
 	case SeeDependencies:
 		return p.isOperator || p.isInternal
 	case SeeFailures:
-		return p.isInternal || p.seesFailures
+		return p.isInternal
 	case SeeOutput:
 		return maySee(p, SeeSettings, f) || maySee(p, SeeFailures, f)
 	case SeeInternalPort:

@@ -35,9 +35,13 @@ var (
 )
 
 var rows = []row{
-	{title: "Call a public path", requests: "/function/shop/x, /function/vault/hook"},
-	{title: "Call a public path asynchronously", requests: "/async-function/shop/x, POST /async-function/vault/hook"},
-	{title: "Call a private path or function", requests: "/function/shop/admin, /function/vault/x, /function/vault/admin"},
+	{title: "Call a public path", requests: "/function/api/x, /function/inner/hook"},
+	{title: "Call a public path asynchronously", requests: "/async-function/api/x, POST /async-function/inner/hook"},
+	{title: "Call a function that has a host name or a Service at another address",
+		requests: "/function/shop/x, /function/vault/hook, /function/wiki/docs, /function/backend/x"},
+	{title: "... asynchronously", requests: "/async-function/shop/x, POST /async-function/backend/x"},
+	{title: "Call a private path or function",
+		requests: "/function/api/admin, /function/shop/admin, /function/vault/x, /function/vault/admin"},
 	{title: "Call them asynchronously", requests: "POST /async-function/shop/admin, POST /async-function/vault/x"},
 	{title: "Call a function that requires a key", requests: "/function/keyed/x"},
 	{title: "Call a function that requires another key", requests: "/function/partner/x"},
@@ -47,8 +51,10 @@ var rows = []row{
 	{title: "... or an operator route",
 		requests: "GET /cluster", headers: []string{"X-Forwarded-Proto: https"}, proxies: resolvedTo{}},
 	{title: "Call an unknown function or route", requests: calls("nothing/x") + ", GET /nothing"},
-	{title: "Delay a call for a day", requests: "POST /async-function/shop/x", headers: []string{"SlimFaas-Delay: 24h"}},
+	{title: "Delay a call for a day", requests: "POST /async-function/api/x", headers: []string{"SlimFaas-Delay: 24h"}},
 
+	{title: "Own entrances: a page on localhost may read the response", requests: "GET /x", entrances: ownEntrances("shop"),
+		headers: []string{"Origin: http://localhost:5173"}, shows: "Access-Control-Allow-Origin"},
 	{title: "Own entrances: a public path", requests: "GET /x", entrances: ownEntrances("shop")},
 	{title: "Own entrances: a private path", requests: "GET /admin", entrances: ownEntrances("shop")},
 	{title: "Own entrances: a private function", requests: "GET /x", entrances: ownEntrances("vault")},
@@ -107,7 +113,8 @@ var rows = []row{
 
 	{title: "Wake a function", requests: "/wake-function/shop, /wake-function/vault, /wake-function/partner"},
 	{title: "Wake all functions", requests: "/wake-functions"},
-	{title: "Read the status", requests: "/, /status-functions, /status-function/vault, /health, /ready, /metrics"},
+	{title: "Read the status", requests: "/, /status-functions, /status-function/vault, /health, /ready"},
+	{title: "Read the metrics", requests: "/metrics"},
 	{title: "See a private function's replica count", requests: "GET /status-function/vault", shows: `Requested":2`},
 	{title: "See a function's settings", requests: "/status-functions-stream", shows: `"Name":"shop","Trust"`},
 	{title: "See the version", requests: "GET /", shows: `"Version"`},

@@ -1,5 +1,4 @@
 package access
 
-func (c Caller) IsInternal() bool  { return c.isInternal }
-func (c Caller) IsOperator() bool  { return c.isOperator }
-func (c Caller) FromWebPage() bool { return c.fromWebPage }
+func (c Caller) IsInternal() bool { return c.isInternal }
+func (c Caller) IsOperator() bool { return c.isOperator }

@@ -257,6 +257,19 @@ func (e *edge) addFunctions() {
 	add("vault", []string{"127.0.0.0/8"}, "DefaultVisibility: Private",
 		"PathsStartWithVisibility: Public:/hook,Private:/admin", "SubscribeEvents: Public:vault")
 	add("keyed", nil, "RequireKey: true")
+	for name, annotation := range map[string]string{ // these have no Service
+		"api":  "PathsStartWithVisibility: Private:/admin",
+		"wiki": "Host: wiki.example.com/docs",
+	} {
+		e.apply(&wire.FunctionRecord{Name: name, Replicas: []*wire.Replica{newReplica("a")}}, annotation)
+	}
+	e.apply(&wire.FunctionRecord{
+		Name:     "backend",
+		Replicas: []*wire.Replica{newReplica("a")},
+		Ports:    []*wire.PortGrant{{Port: 1, Service: "backend:80"}},
+	})
+	e.apply(&wire.FunctionRecord{Name: "inner", Replicas: []*wire.Replica{newReplica("a")}},
+		"DefaultVisibility: Private", "PathsStartWithVisibility: Public:/hook")
 	e.apply(&wire.FunctionRecord{Name: "partner"}, "RequireKey: partner")
 	e.apply(&wire.FunctionRecord{Name: "typo"}, "DefaultVisibilty: Private")
 	e.apply(&wire.FunctionRecord{Name: "vanished"}, "Host: vanished.example.com")
@@ -267,7 +280,7 @@ func (e *edge) openPorts() {
 	manager := ports.New(ports.Options{
 		Functions:   e.Functions,
 		AccessRules: e.API.AccessRules,
-		Allowed:     function.PortRanges{{First: 1, Last: 65535}},
+		Allowed:     function.PortRanges{{First: 2, Last: 65535}},
 		Calls:       e.Calls,
 		HTTPServer:  e.Server,
 		OnChange:    func() {},

@@ -13,7 +13,8 @@ import (
 // manualRows are the rows of the manual's table, each with a request that stands for it.
 var manualRows = []struct{ title, request string }{
 	{"Read the functions' status", "GET /status-functions"},
-	{"Call a public function or path", "GET /function/shop/x"},
+	{"Call a public function or path", "GET /function/api/x"},
+	{"Call a function that has its own address at `/function/NAME/`", "GET /function/shop/x"},
 	{"Call a function with `SlimFaas/RequireKey`", "GET /function/keyed/x"},
 	{"Call a private function or path", "GET /function/vault/x"},
 	{"Read the status of a private async call, or cancel it", "DELETE /async-calls/" + callID("vault/x")},

@@ -17,10 +17,6 @@ func (p *Principal) OrderingKey(key string) (hash uint64, ok bool) {
 	switch {
 	case scope != "": // the holder is the same from every address
 		kind = wire.CallerKind_CALLER_KIND_KEY
-	case isLocalhost(p.Addr) && !p.isInternal && !p.fromWebPage:
-		// A local process passes for a replica only while one runs, so neither of the other scopes would last.
-		kind = wire.CallerKind_CALLER_KIND_OUTSIDE
-		scope = "localhost"
 	case p.isTrustedReplica():
 		scope, ok = p.directory.DataNamespaceOf(p.Addr)
 		if !ok {

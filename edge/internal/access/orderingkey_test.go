@@ -22,10 +22,9 @@ func TestScopesOfOrderingKeys(t *testing.T) {
 	for i, scope := range [][]Principal{
 		{
 			{}, {Caller: Caller{Addr: netip.MustParseAddr("192.0.2.1")}},
-			{Caller: Caller{Addr: netip.MustParseAddr("127.0.0.6")}}, {Caller: Caller{Addr: localhost, fromWebPage: true}},
+			{Caller: Caller{Addr: netip.MustParseAddr("127.0.0.6")}}, {Caller: Caller{Addr: localhost}},
 		},
 		{{Caller: internal}, {directory: replicaIn{}}, {Caller: Caller{Addr: localhost, isInternal: true}}},
-		{{Caller: Caller{Addr: localhost}}, {Caller: Caller{Addr: localhost}, directory: replicaIn{}}},
 		{{directory: replicaIn{namespace: "a"}}, {Caller: internal, directory: replicaIn{namespace: "a"}}},
 		{{directory: replicaIn{namespace: "b"}}},
 		{{KeyHolder: "a"}, {Caller: internal, KeyHolder: "a"}},

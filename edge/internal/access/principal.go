@@ -34,8 +34,8 @@ type Principal struct {
 	KeyHolder string
 
 	settings Settings
-	// seesFailures grants SeeFailures to a principal that is not internal. See SeeFailuresLike.
-	seesFailures bool
+	// isOtherProcess is true if the connection is known not to be that of a local function or job run.
+	isOtherProcess bool
 	// directory is consulted only when a decision depends on it, so that a public call costs no look-up.
 	directory Directory
 }
@@ -56,23 +56,36 @@ func (r Rules) TCPPrincipal(peer netip.Addr, directory Directory) Principal {
 	if caller.ViaTrustedProxy || r.hasProxyName(caller.Addr) {
 		return Principal{Caller: Caller{Addr: caller.Addr, ViaTrustedProxy: true}}
 	}
+	caller.isInternal = caller.isInternal || (r.IsLocalStack && caller.isLocal)
 	return Principal{Caller: caller, directory: directory}
 }
 
-// SeeFailuresLike lets the principal see why its call has failed if the other caller would. It grants nothing else.
-func (p *Principal) SeeFailuresLike(other Caller) { p.seesFailures = other.isInternal }
-
-// MayGainPermissions reports whether the principal would have more permissions if its address turned out to be that
-// of a replica or job run that has just started.
+// MayGainPermissions reports whether the principal would have more permissions if it turned out to be a replica or job
+// run: one that has just started at its address, or a process of a local stack.
 func (p *Principal) MayGainPermissions() bool {
-	if p.isInternal || p.ViaTrustedProxy {
+	switch {
+	case p.isInternal:
+		return false
+	case IsLocalhost(p.Addr):
+		return p.MayBeLocalProcess()
+	case p.ViaTrustedProxy:
 		return false
 	}
-	if p.fromWebPage {
-		return p.mayBeRelay && !p.Addr.IsLoopback()
-	}
-	return true
+	return !p.fromWebPage || p.mayBeRelay
 }
+
+// MayBeLocalProcess reports whether the principal is external unless its connection is that of a local function or job
+// run.
+func (p *Principal) MayBeLocalProcess() bool {
+	return p.LacksLocalPermissions() && !p.fromWebPage && !p.isOtherProcess
+}
+
+// RuleOutLocalProcess records that the principal's connection is not that of a local function or job run.
+func (p *Principal) RuleOutLocalProcess() { p.isOtherProcess = true }
+
+// TrustLocalProcess records that the principal's connection is that of a trusted local function or a job run. What it
+// forwards for a web page or another machine stays external.
+func (p *Principal) TrustLocalProcess() { p.isInternal = p.isInternal || p.MayBeLocalProcess() }
 
 // isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.
 func (p *Principal) isTrustedReplica() bool {

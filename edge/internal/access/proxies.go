@@ -35,15 +35,11 @@ func (r Rules) IsCurrent(caller *Caller) bool {
 // ViaProxy reports whether the caller's connection may carry the requests of other users too.
 func (c *Caller) ViaProxy() bool { return c.ViaTrustedProxy || c.mayBeProxy }
 
-// IsDemotedLocalProxy reports whether the caller is external only because it forwards another machine's request from
-// loopback. It is false for a proxy that connects from an address without permissions, such as 127.0.0.2. That is how a
-// tunnel is made safe, and its owner must not be told to trust it.
-func (r Rules) IsDemotedLocalProxy(c *Caller) bool {
-	if !c.isLocalProxy {
-		return false
-	}
-	return c.onInternalListener || isLocalhost(c.Addr) || anyPrefixContains(r.InternalNetworks, c.Addr)
-}
+// IsLocal reports whether the caller seems to be on this machine. It grants nothing.
+func (c *Caller) IsLocal() bool { return c.isLocal }
+
+// LacksLocalPermissions reports whether the caller seems to be on this machine, but is external.
+func (c *Caller) LacksLocalPermissions() bool { return c.isLocal && !c.isInternal }
 
 // isForwardedForOtherMachine reports whether a request's forwarding headers name a client outside loopback, or may do
 // so. Their mere presence says nothing, because the edge adds X-Forwarded-For to every call, and functions copy it into

@@ -1,13 +1,14 @@
 package access_test
 
 import (
+	"math/rand/v2"
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // resolvedTo is a proxy's name with the addresses of some callers.
@@ -25,27 +26,23 @@ func TestProxiesTrustedByName(t *testing.T) {
 	t.Parallel()
 	const forInternal, forVisitor = "X-Forwarded-For: 192.0.2.4", "X-Forwarded-For: 203.0.113.99"
 	e := startEdge(t, "")
-	e.apply(&wire.FunctionRecord{
-		Name:     "local",
-		Replicas: replicasAt(loopbackHost, wire.ReplicaState_REPLICA_STATE_READY),
-	})
 	for name, c := range map[string]struct {
 		proxies    resolvedTo
 		peer       byte
 		header     string
 		isInternal bool
 	}{
-		"named proxy for an internal caller":    {resolvedTo{externalHost}, externalHost, forInternal, true},
-		"named proxy for a visitor":             {resolvedTo{internalHost}, internalHost, forVisitor, false},
-		"named proxy behind a listed one":       {resolvedTo{externalHost}, proxyHost, forInternal + ", 192.0.2.2", true},
-		"former proxy":                          {nil, externalHost, forInternal, false},
-		"internal caller":                       {nil, internalHost, "Accept: */*", true},
-		"new proxy in an internal network":      {nil, internalHost, "X-Real-IP: 203.0.113.99", false},
-		"new proxy behind a listed one":         {nil, proxyHost, forVisitor + ", 192.0.2.4", false},
-		"new proxy on loopback, like a replica": {nil, loopbackHost, "Forwarded: for=203.0.113.99", false},
-		"replica that passes headers on":        {nil, replicaHost, forVisitor, true},
-		"replica on the proxy's old address":    {resolvedTo{untrustedHost}, untrustedHost, forInternal, false},
-		"proxy on a replica's old address":      {resolvedTo{replicaHost}, replicaHost, forVisitor, false},
+		"named proxy for an internal caller": {resolvedTo{externalHost}, externalHost, forInternal, true},
+		"named proxy for a visitor":          {resolvedTo{internalHost}, internalHost, forVisitor, false},
+		"named proxy behind a listed one":    {resolvedTo{externalHost}, proxyHost, forInternal + ", 192.0.2.2", true},
+		"former proxy":                       {nil, externalHost, forInternal, false},
+		"internal caller":                    {nil, internalHost, "Accept: */*", true},
+		"new proxy in an internal network":   {nil, internalHost, "X-Real-IP: 203.0.113.99", false},
+		"new proxy behind a listed one":      {nil, proxyHost, forVisitor + ", 192.0.2.4", false},
+		"new proxy on loopback":              {nil, loopbackHost, "Forwarded: for=203.0.113.99", false},
+		"replica that passes headers on":     {nil, replicaHost, forVisitor, true},
+		"replica on the proxy's old address": {resolvedTo{untrustedHost}, untrustedHost, forInternal, false},
+		"proxy on a replica's old address":   {resolvedTo{replicaHost}, replicaHost, forVisitor, false},
 	} {
 		e.API.AccessRules.NamedProxies = c.proxies
 		for _, kind := range []string{"public", "internal", "port"} {
@@ -76,6 +73,7 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 	rules := access.Rules{
 		TrustedProxies:    []netip.Prefix{netip.MustParsePrefix(trusted + "/32")},
 		InternalNetworks:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")},
+		OperatorNetworks:  []netip.Prefix{netip.MustParsePrefix(trusted + "/32")},
 		OperatorsOnPublic: true,
 	}
 	for _, c := range []struct {
@@ -99,7 +97,8 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 		{peer: local, realIP: []string{"127.0.0.1", "203.0.113.7"}, wantExternal: true},
 		{peer: local, realIP: []string{"unix:"}, wantExternal: true},
 		{peer: local, hasForwarded: true, wantExternal: true},
-		{peer: trusted, forwardedFor: []string{"127.0.0.1"}, hasForwarded: true},
+		{peer: trusted, forwardedFor: []string{"127.0.0.1"}, hasForwarded: true, wantExternal: true},
+		{peer: trusted, realIP: []string{"203.0.113.7"}, wantExternal: true},
 		{peer: trusted, forwardedFor: []string{"127.0.0.1, 127.0.0.1"}},
 		{peer: trusted, forwardedFor: []string{"203.0.113.7, ::1"}, wantExternal: true},
 		{peer: trusted, forwardedFor: []string{"203.0.113.7", "127.0.0.1"}, wantExternal: true},
@@ -114,15 +113,49 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 				OnInternalListener: onInternalListener,
 			})
 			for name, got := range map[string]bool{
-				"not internal":               !caller.IsInternal(),
-				"no operator":                !caller.IsOperator(),
-				"without a replica's rights": caller.FromWebPage(),
-				"reported":                   rules.IsDemotedLocalProxy(&caller),
+				"not internal": !caller.IsInternal(),
+				"no operator":  !caller.IsOperator(),
 			} {
 				if got != c.wantExternal {
 					t.Errorf("%+v, internal listener %t: %s = %t, want %t", c, onInternalListener, name, got, c.wantExternal)
 				}
 			}
+		}
+	}
+}
+
+// Trust lets a proxy name its client. Unless that client has permissions of its own, the request has no more than before.
+func TestTrustingProxyGrantsNothing(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 53))
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	addressList := func() []string {
+		return strings.Fields(pick("", "", "127.0.0.1", "::1", "127.0.0.6", "203.0.113.7", "203.0.113.7,127.0.0.1",
+			"127.0.0.1 203.0.113.7", "unknown"))
+	}
+	networks := func() (prefixes []netip.Prefix) {
+		for text := range strings.FieldsSeq(pick("", "127.0.0.1/32", "127.0.0.0/8 ::1/128", "192.0.2.0/24")) {
+			prefixes = append(prefixes, netip.MustParsePrefix(text))
+		}
+		return prefixes
+	}
+	for range 20_000 {
+		request := access.Request{
+			PeerAddr:           netip.MustParseAddr(pick("127.0.0.1", "127.0.0.6", "192.0.2.1")),
+			ForwardedFor:       addressList(),
+			RealIP:             addressList(),
+			HasForwarded:       random.IntN(4) == 0,
+			Host:               pick("localhost", "192.0.2.10", "app.example.com"),
+			OnInternalListener: random.IntN(2) == 0,
+			OnStackPort:        random.IntN(4) == 0,
+		}
+		rules := access.Rules{InternalNetworks: networks(), OperatorNetworks: networks(), OperatorsOnPublic: true}
+		untrusted := rules.Identify(request)
+		rules.TrustedProxies = []netip.Prefix{netip.PrefixFrom(request.PeerAddr, 32)}
+		trusted := rules.Identify(request)
+		if (trusted.IsInternal() && !untrusted.IsInternal()) || (trusted.IsOperator() && !untrusted.IsOperator()) ||
+			(trusted.IsLocal() && !untrusted.IsLocal()) {
+			t.Fatalf("with %+v, the caller of %+v is %+v, want no more than the untrusted %+v", rules, request, trusted, untrusted)
 		}
 	}
 }

@@ -27,7 +27,10 @@ func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wi
 		return wire.CallerKind_CALLER_KIND_INTERNAL, nil
 	}
 	namespaces := p.trustingNamespaces()
-	if len(namespaces) == 0 {
+	switch {
+	case len(namespaces) == 0 && p.operates(): // not anonymous, and so may set the variables that a job defines
+		return wire.CallerKind_CALLER_KIND_KEY, nil
+	case len(namespaces) == 0:
 		return p.externalKind(), nil
 	}
 	return wire.CallerKind_CALLER_KIND_INTERNAL, &wire.JobNeighbor{

@@ -148,7 +148,12 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		shutdown:         make(chan struct{}),
 		drainSignal:      make(chan os.Signal, 1),
 	}
-	a.projects = projects.New(options.Listen.ProjectsFile, a.log)
+	a.projects = projects.New(projects.Options{
+		StackPort: options.Listen.StackPort,
+		File:      options.Listen.ProjectsFile,
+		Log:       a.log,
+	})
+	a.options.AccessRules.IsLocalStack = a.projects != nil
 	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
 	a.proxyResolver = trustedproxy.NewResolver(options.ProxyNames, trustedproxy.SystemLookup, a.log)
 	if len(options.ProxyNames) > 0 {

@@ -187,13 +187,17 @@ func (a *App) Listen(ctx context.Context) error {
 			workerErr = nil
 		}
 	}
-	return errors.Join(
+	err := errors.Join(
 		workerErr,
 		a.listenForPeers(ctx),
 		a.servers.public.Listen(ctx, a.options.Listen.PublicAddress),
 		a.servers.internal.Listen(ctx, a.options.Listen.InternalAddress),
 		a.servers.admin.Listen(ctx, a.options.Listen.AdminAddress),
 	)
+	if err != nil {
+		return err
+	}
+	return a.projects.Listen(ctx, a.servers.public.Addr().(*net.TCPAddr).AddrPort())
 }
 
 // PublicAddr returns the address of the public listener.

@@ -56,10 +56,12 @@ func (a *App) newAPI() *httpapi.API {
 		RequestCounters:        &counters.Requests{},
 		Logger:                 a.log,
 		StrictOrigins:          options.Access.StrictOrigins,
-		CorsIsDefault:          !options.Access.corsIsExplicit,
+		CorsIsDefault:          options.Access.CorsAllowOrigin == "",
 		NoDefaultCors:          !options.Access.CorsByDefault,
 		NonBrowserAgents:       options.Access.NonBrowserAgents,
-		OwnPagesSeeFailures:    a.projects != nil,
+		LocalProcesses:         a.newLocalProcessFinder(),
+		InternalPort:           a.localInternalPort(),
+		HasDashboard:           options.Listen.EnableDashboard,
 	})
 }
 

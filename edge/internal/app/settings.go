@@ -29,6 +29,8 @@ type Listen struct {
 	AdminAddress     string   `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
 	FunctionPorts    []string `env:"LISTEN_PORTS" doc:"Ports and port ranges that functions may claim with SlimFaas/Listen, such as 20000-20999,5432. They are opened on the host of EDGE_PUBLIC_ADDRESS, without TLS. If empty, no function gets a port."`
 	ProjectsFile     string   `env:"PROJECTS_FILE" doc:"File with the loopback ports on which the names of local projects are translated. slimfaas up writes the file and sets this variable."`
+	StackPort        int      `env:"STACK_PORT" doc:"Loopback port that serves what the public listener serves, and whose callers are internal. A local stack sets it, and gives it to its programs as SLIMFAAS_URL."`
+	StackDir         string   `env:"STACK_DIR" doc:"State directory of the local stack, whose supervisor tells the edge which processes are functions and job runs. A local stack sets it."`
 	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
 	// the host.
 	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"Host ports that the listeners are published on, in docker run -p syntax, such as 30021:5000,30031:5001. Used only for dashboard links and the commands it shows; it opens no port and grants no access. The local stack and the provided containers set it."`
@@ -48,7 +50,7 @@ type Listen struct {
 	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Also serve the operator routes on the public listener, to callers with an operator key and to loopback callers (if EDGE_INTERNAL_CIDRS includes loopback)."`
 	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Serve the dashboard (docs/operations/dashboard.md) at / on the internal listener."`
 	EnablePprof            bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
-	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Also serve /metrics on the public listener, as SlimFaas for .NET does."`
+	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Also serve /metrics on the internal listener, and to internal callers on the public one."`
 }
 
 // QueueLinks holds the settings for connecting to the queue nodes and the bus.
@@ -62,8 +64,8 @@ type QueueLinks struct {
 // Access holds the settings for authenticating and authorizing callers.
 type Access struct {
 	TrustedProxies   []trustedproxy.Entry `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Comma-separated IP addresses, CIDR ranges and DNS names of proxies whose X-Forwarded-* headers are trusted. A name, such as that of a Compose service or a headless Service, is resolved every second. If empty, no proxy is trusted."`
-	InternalCIDRs    []netip.Prefix       `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS."`
-	OperatorCIDRs    []string             `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to loopback. The keyword gateway means the default gateway, which is how a container sees its host."`
+	InternalCIDRs    []netip.Prefix       `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS. On a local stack, 127.0.0.0/8,::1/128 makes every program of the machine an operator on the public port, including proxies and tunnels."`
+	OperatorCIDRs    []string             `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to 127.0.0.1 and ::1. The keyword gateway means the default gateway, which is how a container sees its host."`
 	OperatorKeysFile string               `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the internal listener's operator routes from any address."`
 	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
 	OwnHosts         []string `env:"OWN_HOSTS" doc:"Comma-separated host names of this edge, in addition to IP addresses, single-label names, localhost and cluster-internal names. Callers on loopback or in EDGE_INTERNAL_CIDRS get their permissions only when they use one of these names. No function can claim them with SlimFaas/Host."`
@@ -72,13 +74,11 @@ type Access struct {
 	// MaxKeylessDelay is the longest delay that an external caller without an API key may request for an
 	// async call.
 	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay allowed for external callers without an API key, when EDGE_API_KEYS_FILE is set. 0 applies the general limit of 30 days."`
-	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: *, none or a comma-separated list. It applies to public data, functions' ports and routed Services only if it is set explicitly."`
-	CorsByDefault   bool          `env:"CORS_BY_DEFAULT" envDefault:"true" doc:"Allow every origin where neither EDGE_CORS_ALLOW_ORIGIN nor a function's SlimFaas/CorsAllowOrigin is set. With false, applications handle CORS themselves, as they do without SlimFaas."`
+	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: *, none or a comma-separated list. If empty, only pages on localhost are allowed, and none on public data, functions' ports and routed Services."`
+	CorsByDefault   bool          `env:"CORS_BY_DEFAULT" envDefault:"true" doc:"Allow pages on localhost where neither EDGE_CORS_ALLOW_ORIGIN nor a function's SlimFaas/CorsAllowOrigin is set. With false, applications handle CORS themselves, as they do without SlimFaas."`
 	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
 
 	RejectUnknownHosts bool `env:"REJECT_UNKNOWN_HOSTS" envDefault:"false" doc:"Respond with 404 on the public listener to every host name with a dot that is neither in a function's SlimFaas/Host nor in EDGE_OWN_HOSTS. IP addresses, single-label names such as slimfaas, and Service names that end in .svc or .local keep working."`
-
-	corsIsExplicit bool // CorsAllowOrigin was set, even if to its default
 }
 
 // Validate implements settings.Validator.
@@ -90,14 +90,6 @@ func (a *Access) Validate() error {
 		}
 	}
 	return nil
-}
-
-// RecordGiven implements settings.Recorder. It is called with the name of each setting that the environment
-// provides.
-func (a *Access) RecordGiven(name string) {
-	if name == "CORS_ALLOW_ORIGIN" {
-		a.corsIsExplicit = true
-	}
 }
 
 // Traffic holds the settings of the access log and of CPU-based load shedding.
@@ -147,7 +139,8 @@ type Sync struct {
 	maxBodyIsExplicit, callerIdleIsExplicit bool
 }
 
-// RecordGiven implements settings.Recorder.
+// RecordGiven implements settings.Recorder. It is called with the name of each setting that the environment
+// provides.
 func (s *Sync) RecordGiven(name string) {
 	switch name {
 	case "MAX_BODY_BYTES":

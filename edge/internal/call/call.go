@@ -232,7 +232,7 @@ func traceWait(ctx context.Context, startedAt time.Time, waitTimes replica.WaitT
 func (h *Handler) awaitReplica(
 	r *http.Request, info *httpapi.RequestInfo, policy waitPolicy,
 ) (*replica.Lease, replica.WaitTimes, error) {
-	if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
+	if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, connOf(r)) {
 		return nil, replica.WaitTimes{}, replica.ErrCallerHoldsGroup
 	}
 	if info.Function.TakesNested() && !opensConnection(r) {
@@ -289,6 +289,7 @@ func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.RequestI
 	info.ExpectedUnavailable = true
 	page := h.WaitingPage
 	page.output = h.Output.read(info)
+	page.dashboardLink = info.DashboardLink()
 	page.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function), &info.Caller)
 }
 
@@ -298,7 +299,7 @@ func (h *Handler) ServeAwaitReady(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, wait time.Duration,
 ) {
 	if len(info.Function.UsableReplicas()) == 0 {
-		if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, r.RemoteAddr) {
+		if isFromGroupHolder(r.Context(), info.Function, info.Caller.Addr, connOf(r)) {
 			h.writeNoReplicaError(w, info, 0, replica.ErrCallerHoldsGroup)
 			return
 		}

@@ -95,9 +95,7 @@ func (t *outputTail) excerpt(hasTimedOut bool) string {
 
 // addTo adds the output to an error response that has no additional fields.
 func (o *OutputReader) addTo(p problem.Problem, info *httpapi.RequestInfo) problem.Problem {
-	if o != nil && !info.Caller.May(access.SeeFailures) {
-		info.OfferOutputLink()
-	}
+	info.OfferDashboardLink()
 	if text := o.read(info); text != "" {
 		p.Extra = map[string]any{httpapi.OutputField: text}
 	}

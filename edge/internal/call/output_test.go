@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"regexp"
 	"strings"
 	"testing"
@@ -46,10 +47,13 @@ func TestOnlyInternalCallersSeeOutput(t *testing.T) {
 }
 
 // startWithOutput starts an edge as `slimfaas up` does. Its function has the given annotations and no replica.
-func startWithOutput(t *testing.T, showsOutput bool, annotations map[string]string) *edgetest.Edge {
+func startWithOutput(t *testing.T, annotations map[string]string) *edgetest.Edge {
 	t.Helper()
 	e := edgetest.Start(t, edgetest.Config{
-		ConfigureAPI: func(o *httpapi.Options) { o.OwnPagesSeeFailures = showsOutput },
+		ConfigureAPI: func(o *httpapi.Options) {
+			o.InternalPort = func() int { return 30031 }
+			o.HasDashboard = true
+		},
 		ConfigureCalls: func(h *call.Handler) {
 			h.Output = &call.OutputReader{Queue: fixedLog("SyntaxError")}
 		},
@@ -70,14 +74,14 @@ func startWithOutput(t *testing.T, showsOutput bool, annotations map[string]stri
 	return e
 }
 
-// navigate sends the headers of Chromium for a reload from an internal address. changes alternate between the name of
+// navigate sends the headers of Chromium for a typed URL from an internal address. changes alternate between the name of
 // a header and another value.
 func navigate(e *edgetest.Edge, method, url string, changes ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, url, nil)
 	r.RemoteAddr = "127.0.0.4:1"
 	r.Header = http.Header{
 		"User-Agent": {"Mozilla/5.0"}, "Accept": {"text/html"}, "Prefer": {"wait=0"},
-		"Sec-Fetch-Site": {"same-origin"}, "Sec-Fetch-Mode": {"navigate"}, "Sec-Fetch-Dest": {"document"},
+		"Sec-Fetch-Site": {"none"}, "Sec-Fetch-Mode": {"navigate"}, "Sec-Fetch-Dest": {"document"},
 	}
 	for i := 0; i < len(changes); i += 2 {
 		r.Header.Set(changes[i], changes[i+1])
@@ -88,74 +92,41 @@ func navigate(e *edgetest.Edge, method, url string, changes ...string) *httptest
 	return w
 }
 
-func TestOwnNavigationSeesFailureOfTypedAddress(t *testing.T) {
+func TestPagesForThisMachineLinkToDashboard(t *testing.T) {
 	t.Parallel()
-	const own = "http://app.localhost/"
+	const own, local = "http://app.localhost/", "127.0.0.1:1"
+	const link = `<a href="http://127.0.0.1:30031/#f=app"`
 	for _, hasWaitingPage := range []string{"true", "false"} {
-		annotations := map[string]string{
+		e := startWithOutput(t, map[string]string{
 			"SlimFaas/Host": "app.localhost,tunnel.example.com", "SlimFaas/WaitingPage": hasWaitingPage,
-			"SlimFaas/PathsStartWithVisibility": "Private:/admin",
-		}
-		e := startWithOutput(t, true, annotations)
+		})
+		e.API.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")}
 		for name, c := range map[string]struct {
-			response *httptest.ResponseRecorder
-			want     bool
+			response             *httptest.ResponseRecorder
+			wantOutput, wantLink bool
 		}{
-			"typed address":      {navigate(e, "GET", own, "Sec-Fetch-Site", "none"), true},
-			"reload":             {navigate(e, "GET", own), true},
-			"script":             {navigate(e, "GET", own, "Sec-Fetch-Mode", "cors", "Sec-Fetch-Dest", "empty"), false},
-			"frame":              {navigate(e, "GET", own, "Sec-Fetch-Dest", "iframe"), false},
-			"form":               {navigate(e, "POST", own, "Origin", "http://app.localhost"), false},
-			"neighbor's link":    {navigate(e, "GET", own, "Sec-Fetch-Site", "same-site"), false},
-			"other site's link":  {navigate(e, "GET", own, "Sec-Fetch-Site", "cross-site"), false},
-			"external address":   {navigate(e, "GET", own, "Peer", "127.0.0.5:1"), false},
-			"tunnel":             {navigate(e, "GET", "http://tunnel.example.com/"), false},
-			"shared origin":      {navigate(e, "GET", "http://localhost/function/app/"), false},
-			"without the option": {navigate(startWithOutput(t, false, annotations), "GET", own), false},
+			"internal caller":  {navigate(e, "GET", own), true, false},
+			"typed address":    {navigate(e, "GET", own, "Peer", local), false, true},
+			"reload":           {navigate(e, "GET", own, "Peer", local, "Sec-Fetch-Site", "same-origin"), false, true},
+			"dashboard's link": {navigate(e, "GET", own, "Peer", local, "Sec-Fetch-Site", "cross-site"), false, true},
+			"proxy's visitor":  {navigate(e, "GET", own, "Peer", local, "X-Forwarded-For", "203.0.113.7"), false, false},
+			"tunnel's visitor": {navigate(e, "GET", "http://tunnel.example.com/", "Peer", local), false, false},
+			"external address": {navigate(e, "GET", own, "Peer", "203.0.113.7:1"), false, false},
 		} {
 			body := c.response.Body.String()
-			if c.response.Code != http.StatusServiceUnavailable || strings.Contains(body, "SyntaxError") != c.want ||
-				strings.Contains(body, "raise the timeout") != c.want || (c.want && strings.Contains(body, "administrator")) {
-				t.Errorf("%s, waiting page %s: %d %s", name, hasWaitingPage, c.response.Code, body)
+			hasOutput := strings.Contains(body, "SyntaxError") || strings.Contains(body, "raise the timeout")
+			if c.response.Code != http.StatusServiceUnavailable || hasOutput != c.wantOutput ||
+				strings.Contains(body, link) != c.wantLink {
+				t.Errorf("%s, waiting page %s: got %d %s, want 503 with output: %t, and a link: %t",
+					name, hasWaitingPage, c.response.Code, body, c.wantOutput, c.wantLink)
 			}
-		}
-		if w := navigate(e, "GET", own+"admin"); w.Code != http.StatusNotFound {
-			t.Errorf("a link to a private path gets %d", w.Code)
-		}
-	}
-}
-
-func TestErrorPageLinksToOutputOnlyIfTheLinkShowsIt(t *testing.T) {
-	t.Parallel()
-	const own = "http://app.localhost/"
-	annotations := map[string]string{"SlimFaas/Host": "app.localhost,tunnel.example.com"}
-	e := startWithOutput(t, true, annotations)
-	fromDashboard := func(e *edgetest.Edge, method, url string, changes ...string) *httptest.ResponseRecorder {
-		return navigate(e, method, url, append(changes, "Sec-Fetch-Site", "cross-site")...)
-	}
-	for name, c := range map[string]struct {
-		response *httptest.ResponseRecorder
-		want     bool
-	}{
-		"other site's link":  {fromDashboard(e, "GET", own), true},
-		"reload":             {navigate(e, "GET", own), false},
-		"frame":              {fromDashboard(e, "GET", own, "Sec-Fetch-Dest", "iframe"), false},
-		"form":               {fromDashboard(e, "POST", own), false},
-		"external address":   {fromDashboard(e, "GET", own, "Peer", "127.0.0.5:1"), false},
-		"tunnel":             {fromDashboard(e, "GET", "http://tunnel.example.com/"), false},
-		"shared origin":      {fromDashboard(e, "GET", "http://localhost/function/app/"), false},
-		"without the option": {fromDashboard(startWithOutput(t, false, annotations), "GET", own), false},
-	} {
-		body := c.response.Body.String()
-		if got := strings.Contains(body, `<a href="">`); got != c.want {
-			t.Errorf("%s: the page has a link to the output: %v, want %v: %s", name, got, c.want, body)
 		}
 	}
 }
 
 func TestErrorPageEndsWithAdvice(t *testing.T) {
 	t.Parallel()
-	e := startWithOutput(t, true, map[string]string{"SlimFaas/Host": "app.localhost"})
+	e := startWithOutput(t, map[string]string{"SlimFaas/Host": "app.localhost"})
 	page := navigate(e, "GET", "http://app.localhost/").Body.String()
 	if !regexp.MustCompile(`(?s)No replica of app was ready.*SyntaxError.*raise the timeout.*/explain/`).MatchString(page) {
 		t.Errorf("want the failure, the output and the advice in this order: %s", page)

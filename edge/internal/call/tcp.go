@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -34,8 +35,12 @@ func (h *Handler) ServeTCP(
 		return ErrNoData
 	}
 	defer f.Load().BeginConnection()()
-	client := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr()
-	if isFromGroupHolder(ctx, f, client, conn.RemoteAddr().String()) {
+	ends := sockowner.Conn{
+		Client: conn.RemoteAddr().(*net.TCPAddr).AddrPort(),
+		Server: conn.LocalAddr().(*net.TCPAddr).AddrPort(),
+	}
+	client := ends.Client.Addr()
+	if isFromGroupHolder(ctx, f, client, ends) {
 		return describeTCPError(replica.ErrCallerHoldsGroup, timeout)
 	}
 	f.NoteWakingCall(client)

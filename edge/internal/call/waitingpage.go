@@ -50,7 +50,8 @@ func wantsWaitingPage(r *http.Request) bool {
 // page.
 type WaitingPage struct {
 	customTemplate *template.Template
-	output         string // set on a copy, for one response
+	// These are set on a copy, for one response.
+	output, dashboardLink string
 }
 
 // WaitingPageData is the data that is available to a custom waiting page template.
@@ -62,7 +63,8 @@ type WaitingPageData struct {
 	Holder   string // the member of an exclusive group for which the function waits, or empty
 	Output   string // the function's last lines of output (EDGE_SHOW_OUTPUT); empty unless the caller is internal
 
-	hasTimedOut bool
+	hasTimedOut   bool
+	dashboardLink string // see httpapi.RequestInfo.DashboardLink
 }
 
 // ReadWaitingPage parses an html/template file and executes it once with sample data. If file is empty, it
@@ -96,11 +98,12 @@ func (p WaitingPage) write(
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
 	data := WaitingPageData{
-		Function:    f.Name(),
-		Fails:       f.FailsToStart(),
-		Holder:      f.GroupHolderFor(caller.May(access.SeeFailures)),
-		Output:      p.output,
-		hasTimedOut: f.StartHistory().CrashCause == function.CauseStartTimeout,
+		Function:      f.Name(),
+		Fails:         f.FailsToStart(),
+		Holder:        f.GroupHolderFor(caller.May(access.SeeFailures)),
+		Output:        p.output,
+		dashboardLink: p.dashboardLink,
+		hasTimedOut:   f.StartHistory().CrashCause == function.CauseStartTimeout,
 	}
 	if seconds := math.Round(typicalStartTime.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
@@ -148,6 +151,7 @@ func renderBuiltinPage(data WaitingPageData) string {
 	} else if data.Reason != "" {
 		reason = diagnosis + reason
 	}
+	reason += httpapi.RenderDashboardLink(data.dashboardLink)
 	head := `<meta http-equiv="refresh" content="1"><link rel="icon" href="data:,"><style>` + waitingPageStyle + "</style>"
 	return httpapi.HTMLPageStart(data.Function+" "+state, head) + fmt.Sprintf(`<main class="%s">
 <div class="icon" aria-hidden="true"></div>

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -50,7 +51,8 @@ func (e *Edge) ProcessStatus() *wire.ProcessStatus {
 	status.Access = proto.CloneOf(e.Status.Access)
 	status.Access.ProxyNames = e.Status.ProxyResolver.Status()
 	status.Access.UntrustedProxy = e.Status.API.UntrustedProxy()
-	status.Access.UntrustedLocalProxy = e.Status.API.UntrustedLocalProxy(time.Now())
+	status.Access.CalledAtOtherAddress = e.Functions.FunctionsCalledAtOtherAddress(time.Now())
+	status.Access.KeyFileProblems = slices.Concat(e.Status.API.CallerKeys.Problems(), e.Status.API.OperatorKeys.Problems())
 	status.Access.RelayedPastRules = e.Functions.FunctionsWithBypassedRules()
 	status.Wakers = e.Functions.Wakers()
 	return status

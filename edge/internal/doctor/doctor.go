@@ -48,8 +48,6 @@ type Doctor struct {
 	Functions     *replica.Set
 	Queue         *queueclient.Client
 	Bus           *nc.Bus
-	// HasDefaultCors is true if this edge allows every origin only because nothing else is configured.
-	HasDefaultCors bool
 	// Projects formats the commands in remedies. It is nil except under `slimfaas up`.
 	Projects *projects.Set
 }
@@ -98,11 +96,6 @@ func (d *Doctor) Diagnose(ctx context.Context, program string) []health.Check {
 	for _, f := range d.Functions.All() {
 		for _, port := range portview.FromGrants(f.Record().GetPorts()) {
 			in.Ports = append(in.Ports, health.FunctionPort{Function: f.Name(), Port: port})
-		}
-		if d.HasDefaultCors && f.Spec().CorsAllowOrigin == "" {
-			for _, host := range f.Spec().HostEntries() {
-				in.DefaultCorsHosts = append(in.DefaultCorsHosts, host.String())
-			}
 		}
 		in.AmbiguousNames = append(in.AmbiguousNames, f.Record().GetAmbiguousNames()...)
 		if start := f.DetailedRecord().For(access.AnyOperator()).GetLastFailedStart(); start != nil {

@@ -89,7 +89,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		FunctionTable: &apitest.FunctionTable{},
 		AccessRules: access.Rules{
 			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
-			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
+			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32"), netip.MustParsePrefix("192.0.2.4/32")},
 		},
 		RequestCounters: e.RequestCounters,
 		StallBudget:     stall.NewBudget(128<<20, log),

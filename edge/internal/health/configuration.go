@@ -76,16 +76,8 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 func checkSecurity(in *Installation, _ time.Time) Check {
 	edges, unchecked := in.reporting(Edge)
 	check := Check{Summary: "API keys are configured, and data and workers are restricted", Unchecked: unchecked}
-	check.Issues = append(relayIssues(edges), localProxyIssues(edges)...)
-	if len(in.DefaultCorsHosts) > 0 {
-		check.Notes = append(check.Notes, Issue{
-			Kind:     DefaultCors,
-			Severity: Note,
-			Text:     "Scripts of any website may call " + joinNames(in.DefaultCorsHosts) + ".",
-			Reason:   "By default, SlimFaas allows every origin (CORS), even if the application does not.",
-			Remedy:   "Set EDGE_CORS_BY_DEFAULT=false, after giving SlimFaas/CorsAllowOrigin to the functions that need it.",
-		})
-	}
+	check.Issues = append(relayIssues(edges), keyFileIssues(edges)...)
+	check.Notes = otherAddressNotes(edges)
 	var exposed, local nameGroups[Kind]
 	var untrustedProxy string
 	for _, edge := range edges {

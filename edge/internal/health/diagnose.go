@@ -13,26 +13,27 @@ import (
 
 // The kinds of issue that only Diagnose reports. They never reach the dashboard, `slimfaas ls` or the metrics.
 const (
-	VersionMismatch     Kind = "version-mismatch"
-	IgnoredAnnotation   Kind = "ignored-annotation"
-	DiskFilling         Kind = "disk-filling"
-	DiskFull            Kind = "disk-full"
-	CertificateExpiring Kind = "certificate-expiring"
-	CertificateExpired  Kind = "certificate-expired"
-	MissingPermission   Kind = "missing-permission"
-	ServiceNotRouted    Kind = "service-not-routed"
-	PublicData          Kind = "public-data"
-	OpenWorkers         Kind = "open-workers"
-	NoAPIKeys           Kind = "no-api-keys"
-	DefaultCors         Kind = "default-cors"
-	NoTrustedProxy      Kind = "no-trusted-proxy"
-	UnresolvedProxy     Kind = "unresolved-proxy"
-	RelayBypassesRule   Kind = "relay-bypasses-rule"
-	AmbiguousDNSName    Kind = "ambiguous-dns-name"
-	SharedDNSName       Kind = "shared-dns-name"
-	KeepsWaking         Kind = "wake-loop"
-	NonVoter            Kind = "non-voter"
-	StateMismatch       Kind = "state-mismatch"
+	VersionMismatch      Kind = "version-mismatch"
+	IgnoredAnnotation    Kind = "ignored-annotation"
+	DiskFilling          Kind = "disk-filling"
+	DiskFull             Kind = "disk-full"
+	CertificateExpiring  Kind = "certificate-expiring"
+	CertificateExpired   Kind = "certificate-expired"
+	MissingPermission    Kind = "missing-permission"
+	ServiceNotRouted     Kind = "service-not-routed"
+	PublicData           Kind = "public-data"
+	OpenWorkers          Kind = "open-workers"
+	NoAPIKeys            Kind = "no-api-keys"
+	InvalidKeyFile       Kind = "invalid-key-file"
+	CalledAtOtherAddress Kind = "called-at-other-address"
+	NoTrustedProxy       Kind = "no-trusted-proxy"
+	UnresolvedProxy      Kind = "unresolved-proxy"
+	RelayBypassesRule    Kind = "relay-bypasses-rule"
+	AmbiguousDNSName     Kind = "ambiguous-dns-name"
+	SharedDNSName        Kind = "shared-dns-name"
+	KeepsWaking          Kind = "wake-loop"
+	NonVoter             Kind = "non-voter"
+	StateMismatch        Kind = "state-mismatch"
 )
 
 // Program is one of the programs of SlimFaas, as named in messages.
@@ -82,8 +83,6 @@ type Installation struct {
 	Ports []FunctionPort
 	// AmbiguousNames are those of all functions' records, so a name may occur repeatedly.
 	AmbiguousNames []*wire.AmbiguousName
-	// DefaultCorsHosts are the functions' host names that allow every origin by default.
-	DefaultCorsHosts []string
 	// WakeLoops are the functions that never stay asleep.
 	WakeLoops []WakeLoop
 	// FailedStarts are the last failed starts of the functions that have one.

@@ -111,12 +111,10 @@ func TestDiagnose(t *testing.T) {
 			HasTrustedProxies: true,
 			UntrustedProxy:    "10.0.0.9",
 		}), "no-api-keys", "", ""},
-		"untrusted proxy on loopback": {withAccess(&wire.AccessSettings{
-			LoopbackOnly:        true,
-			UntrustedProxy:      "127.0.0.1",
-			UntrustedLocalProxy: "127.0.0.1",
-		}), "untrusted-local-proxy", "", "add 127.0.0.1 to EDGE_TRUSTED_PROXIES. Local programs then need " +
-			"SlimFaas/TcpAllowFrom: 127.0.0.1 on the TCP functions that they use. For a function, drop X-Forwarded-For"},
+		"invalid line in a key file": {withAccess(&wire.AccessSettings{
+			HasApiKeys:      true,
+			KeyFileProblems: []string{"/keys: line 2: expected a name and a key"},
+		}), "invalid-key-file", "", "/keys: line 2"},
 		"proxy by name": {withAccess(&wire.AccessSettings{
 			HasApiKeys: true,
 			ProxyNames: []*wire.ProxyName{

@@ -42,6 +42,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
@@ -56,17 +57,20 @@ type Options struct {
 	// NonBrowserAgents identifies clients that are authorized by their address even though their User-Agent
 	// looks like a browser's.
 	NonBrowserAgents access.NonBrowserAgents
-	// CorsIsDefault is true if the operator has not configured Cors. The default policy allows every origin,
-	// so it is applied neither to functions' ports nor to the /data routes when they are open to external callers.
+	// CorsIsDefault replaces Cors with validate.DefaultCors, which applies neither to functions' ports nor to the /data
+	// routes when they are open to external callers.
 	CorsIsDefault bool
 	// NoDefaultCors turns that default off everywhere. Annotations still apply.
 	NoDefaultCors bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
-	// OwnPagesSeeFailures lets a reload or link within a function's own origin show the failure that typing the
-	// address would show.
-	OwnPagesSeeFailures bool
+	// LocalProcesses finds the connections of trusted local functions and job runs. It is nil outside a local stack.
+	LocalProcesses *sockowner.Finder
+	// InternalPort returns the port at which programs on this machine reach the internal listener. It may be nil.
+	InternalPort func() int
+	// HasDashboard is true if the internal listener serves the dashboard.
+	HasDashboard bool
 	// ReservedHosts are the host names under which the edge serves none of its own routes. It may be nil.
 	ReservedHosts *reservedhosts.List
 	// RejectUnknownHosts extends that to every name that is not the edge's own.
@@ -123,7 +127,7 @@ type API struct {
 	Options
 	// PublicData, PublicStreams and OpenWorkers are as in access.Settings. They are set when their routes are registered.
 	PublicData, PublicStreams, OpenWorkers bool
-	// Projects is nil except under `slimfaas up`.
+	// Projects is nil outside a local stack.
 	Projects *projects.Set
 
 	// handlers is indexed by route.Family, of which route.Home is the last.

@@ -40,13 +40,13 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		return false
 	}
 	action := info.Action(r.Method)
-	f, decision := a.decideRoute(info, action)
+	f, decision := a.decideRoute(r, info, action)
 	if action == access.Call && f == nil && a.awaitWorkers(r) {
-		f, decision = a.decideRoute(info, action)
+		f, decision = a.decideRoute(r, info, action)
 	}
 	// The wait does not depend on whether the resource exists, so its duration reveals nothing.
 	if decision != access.Allow && action.IsOpenToReplicas() && a.AwaitAddress(r, info) {
-		f, decision = a.decideRoute(info, action)
+		f, decision = a.decideRoute(r, info, action)
 	}
 	if action == access.Call {
 		if f == nil && !a.KnowsAllFunctions() {
@@ -59,7 +59,11 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		if info.Port != nil {
 			noteRelay(r, info, f)
 		}
-		if decision != access.Deny { // a call that only lacks a key counts as a call of its function
+		switch decision {
+		case access.Deny:
+		case access.DenyOtherAddress:
+			noteCallAtOtherAddress(r, info, f)
+		default: // a call that only lacks a key counts as a call of its function
 			a.bindFunction(w, r, info, f)
 		}
 	}
@@ -70,7 +74,9 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 }
 
 // decideRoute applies the policy to the resource that the route names. f is the function to call or wake, if any.
-func (a *API) decideRoute(info *RequestInfo, action access.Action) (f *replica.Function, decision access.Decision) {
+func (a *API) decideRoute(
+	r *http.Request, info *RequestInfo, action access.Action,
+) (f *replica.Function, decision access.Decision) {
 	resource := access.Resource{Path: info.Subpath, IsPreflight: info.IsPreflight}
 	switch {
 	case action == access.UseData:
@@ -79,18 +85,21 @@ func (a *API) decideRoute(info *RequestInfo, action access.Action) (f *replica.F
 		f, _ = a.FindFunction(info.Name)
 		if f != nil && (action != access.Call || !f.IsTCPOnly()) {
 			resource.Function = f
+			resource.BypassesOwnAddress = a.bypassesOwnAddress(r, info, f)
 		}
 	}
 	return f, access.Decide(&info.Caller, action, resource)
 }
 
 // AwaitAddress waits, once for each request, while the caller may be a replica or job run whose address is not known
-// yet. It reports whether it has waited, so that a decision may have changed.
+// yet. In a local stack, it looks for the caller's process instead. It reports whether a decision may have changed.
 func (a *API) AwaitAddress(r *http.Request, info *RequestInfo) bool {
 	if info.hasAwaitedAddress {
 		return false
 	}
 	switch {
+	case access.IsLocalhost(info.Caller.Addr):
+		return a.FindLocalProcess(r, info)
 	case info.Action(r.Method) != access.Publish:
 		info.hasAwaitedAddress = a.addressWaiter.Wait(r.Context(), a.Functions, &info.Caller)
 	case !a.isGateway(info.Caller.Addr):
@@ -109,7 +118,7 @@ func (a *API) isGateway(addr netip.Addr) bool {
 func (a *API) bindFunction(w http.ResponseWriter, r *http.Request, info *RequestInfo, f *replica.Function) {
 	info.Function = f
 	if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-		a.corsPolicyOf(f, info).AddHeadersForCaches(w.Header())
+		a.corsPolicyOf(f, info).AddHeadersForCaches(w.Header(), r.Header)
 	}
 	if info.OnInternalListener {
 		// Without the sandbox, a page served by the function would share the dashboard's origin, and its

@@ -61,15 +61,19 @@ func (a *API) corsPolicyOf(f *replica.Function, info *RequestInfo) validate.Cors
 	switch {
 	case a.StrictOrigins:
 		return intersectCors(a.functionsControllingAccess(f))
+	case f != nil && f.Spec().CorsAllowOrigin != "" && a.CorsIsDefault:
+		return validate.NewCors(f.Spec().CorsAllowOrigin)
 	case f != nil && f.Spec().CorsAllowOrigin != "":
 		return a.Cors.Intersect(validate.NewCors(f.Spec().CorsAllowOrigin))
-	case a.NoDefaultCors && a.CorsIsDefault:
+	case !a.CorsIsDefault:
+		return a.Cors
+	case a.NoDefaultCors:
 		return validate.Cors{}
-	case info.portConn != nil && a.CorsIsDefault:
+	case info.portConn != nil:
 		// A port stands in for the application, which refuses an origin by omitting the headers.
 		return validate.Cors{}
 	}
-	return a.Cors
+	return validate.DefaultCors()
 }
 
 // functionDecidingCORS returns the function that a route calls, or nil. It also returns nil for a private path under

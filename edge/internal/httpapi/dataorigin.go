@@ -8,9 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// publicDataCors returns the CORS policy for the /data routes when they are open to external callers. The
-// default of EDGE_CORS_ALLOW_ORIGIN, which allows every origin, does not apply. Otherwise any site could use
-// a visitor's browser to read and change the data of an edge on the visitor's machine or network.
+// publicDataCors returns the CORS policy for the /data routes when they are open to external callers. Only
+// origins that the operator has named may use them.
 func (a *API) publicDataCors() validate.Cors {
 	switch {
 	case a.StrictOrigins:

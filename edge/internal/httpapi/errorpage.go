@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/streams"
@@ -18,10 +19,11 @@ import (
 type responseWriter struct {
 	accesslog.Writer
 	requestHeader http.Header
+	info          *RequestInfo // holds this writer
 	// addsStreamFields gives every problem the fields that the errors of stream routes have.
 	addsStreamFields bool
 	isGRPC           bool
-	linksToOutput    bool // see RequestInfo.OfferOutputLink
+	linksToDashboard bool // see RequestInfo.OfferDashboardLink
 }
 
 var _ problem.Renderer = (*responseWriter)(nil)
@@ -34,20 +36,43 @@ func (w *responseWriter) useGRPC() {
 
 // RenderProblem implements problem.Renderer.
 func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
+	directions := w.directionsFor(p)
+	p.Advice = strings.TrimSpace(p.Advice + " " + directions)
 	if w.isGRPC {
 		return problem.Render(w.ResponseWriter, p)
 	}
 	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
 	if !IsNavigation(w.requestHeader) {
-		if w.addsStreamFields {
+		switch {
+		case w.addsStreamFields:
 			return problem.Encode(streams.WithErrorFields(p)), true
+		case directions != "":
+			return problem.Encode(p), true
 		}
 		return nil, false
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	// The policy omits frame-ancestors, so that the error page can be shown in a frame.
 	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
-	return renderErrorPage(p, w.linksToOutput), true
+	link := ""
+	if w.linksToDashboard {
+		link = w.info.DashboardLink()
+	}
+	return renderErrorPage(p, link), true
+}
+
+// directionsFor tells an external caller on this machine where private things are served. The text is the same for
+// what does not exist.
+func (w *responseWriter) directionsFor(p problem.Problem) string {
+	if w.info == nil {
+		return ""
+	}
+	isRefusedWorker := p.Status == http.StatusUnauthorized && w.info.Family == route.Worker
+	address := w.info.internalURL()
+	if address == "" || (p.Status != http.StatusNotFound && !isRefusedWorker) {
+		return ""
+	}
+	return "This port serves only what is public. On this machine, " + address + " serves the rest."
 }
 
 // IsNavigation reports whether a browser will show the response as a document.
@@ -64,12 +89,20 @@ func IsNavigation(header http.Header) bool {
 // OutputField is the field of a problem that holds the function's last lines of output.
 const OutputField = "output"
 
-// OfferOutputLink is for an error whose output the caller may not see because another site, such as the dashboard, has
-// linked to it. If the page's own link would show the output, the error page gets one.
-func (info *RequestInfo) OfferOutputLink() { info.writer.linksToOutput = info.ownLinkSeesFailures }
+// OfferDashboardLink is for an error whose cause is in the function's output. If the caller has a DashboardLink, the
+// error page shows it.
+func (info *RequestInfo) OfferDashboardLink() { info.writer.linksToDashboard = true }
+
+// RenderDashboardLink returns the paragraph for a result of DashboardLink, which is empty if that is.
+func RenderDashboardLink(link string) string {
+	if link == "" {
+		return ""
+	}
+	return `<p><a href="` + html.EscapeString(link) + `" target="_top">See the function's output in the dashboard</a></p>`
+}
 
 // renderErrorPage shows the failure first, then the function's output or a link to it, and the advice last.
-func renderErrorPage(p problem.Problem, linksToOutput bool) []byte {
+func renderErrorPage(p problem.Problem, dashboardLink string) []byte {
 	var b strings.Builder
 	writeParagraph := func(text string) {
 		if text != "" {
@@ -81,8 +114,8 @@ func renderErrorPage(p problem.Problem, linksToOutput bool) []byte {
 	writeParagraph(p.Detail)
 	if output, ok := p.Extra[OutputField].(string); ok {
 		fmt.Fprintf(&b, "<p>Last output:</p><pre style=\"overflow-x:auto\">%s</pre>\n", html.EscapeString(output))
-	} else if linksToOutput {
-		b.WriteString("<p><a href=\"\">Show the function's output</a></p>\n")
+	} else {
+		b.WriteString(RenderDashboardLink(dashboardLink))
 	}
 	writeParagraph(p.Advice)
 	footer := fmt.Sprintf("SlimFaas · %d %s", p.Status, http.StatusText(p.Status))

@@ -2,9 +2,11 @@ package httpapi
 
 import (
 	"net/http"
+	"net/netip"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -34,6 +36,7 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		Origin:             firstValue(origin),
 		UserAgent:          firstValue(r.Header["User-Agent"]),
 		OnInternalListener: info.OnInternalListener,
+		OnStackPort:        info.ProjectPort != nil,
 	}
 	if a.NonBrowserAgents.Match(request.UserAgent) {
 		request.UserAgent = ""
@@ -63,33 +66,19 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		inputs = identityInputs{request.Host, request.FetchSite, request.Origin, request.UserAgent}
 	}
 	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
+	if _, isAlias := serve.ConnTag(r).(projects.IPv6Alias); isAlias {
+		request.PeerAddr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
 	isFromRelay := a.describePort(&request, info.portConn)
 	identity := &callerIdentity{inputs: inputs, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
 	identity.mayBePublicHost = identity.isEdgeHost && mayBePublicHost(r.Host)
 	if !isFromRelay {
 		a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
-		if rules.IsDemotedLocalProxy(&identity.caller) {
-			a.proxyWarner.localProxy.Store(&proxySighting{addr: identity.caller.Addr, at: info.ReceivedAt})
-		}
 	}
 	if isCacheable && connCache != nil {
 		connCache.Store(identity)
 	}
 	return identity
-}
-
-// isWindowNavigation reports whether a browser loads a page with GET in a window of its own. Scripts cannot set these
-// headers.
-func isWindowNavigation(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
-		r.Header.Get("Sec-Fetch-Dest") == "document"
-}
-
-// identifyAsTyped returns who the caller would be if the user had typed the request's address.
-func (a *API) identifyAsTyped(r *http.Request, info *RequestInfo) access.Caller {
-	typed := r.Clone(r.Context())
-	typed.Header.Set("Sec-Fetch-Site", "none")
-	return a.identifyCaller(typed, info).caller
 }
 
 // authenticate removes the API keys from a request, and returns its principal.

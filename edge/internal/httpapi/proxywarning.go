@@ -3,9 +3,7 @@ package httpapi
 import (
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
@@ -20,17 +18,7 @@ import (
 type untrustedProxyWarner struct {
 	log         *slog.Logger
 	firstSender atomic.Pointer[string] // nil until the warning is logged
-	localProxy  atomic.Pointer[proxySighting]
 }
-
-// proxySighting is the latest request of an untrusted proxy on loopback.
-type proxySighting struct {
-	addr netip.Addr
-	at   time.Time
-}
-
-// localProxyReportTTL is how long `slimfaas doctor` reports such a request.
-const localProxyReportTTL = 24 * time.Hour
 
 func (u *untrustedProxyWarner) warnIfForwardedByUntrusted(r *http.Request, caller *access.Caller) {
 	if u.firstSender.Load() != nil || caller.ViaTrustedProxy || u.log == nil {
@@ -59,14 +47,4 @@ func (a *API) UntrustedProxy() string {
 		return *address
 	}
 	return ""
-}
-
-// UntrustedLocalProxy returns the loopback address that has recently forwarded another machine's request without being
-// a trusted proxy, or "" if there is none.
-func (a *API) UntrustedLocalProxy(now time.Time) string {
-	last := a.proxyWarner.localProxy.Load()
-	if last == nil || now.Sub(last.at) >= localProxyReportTTL {
-		return ""
-	}
-	return last.addr.String()
 }

@@ -80,6 +80,10 @@ func RefuseAccess(w http.ResponseWriter, action access.Action, decision access.D
 			Detail: "This API key may not call the function. Use a key whose name is listed in the function's " +
 				"SlimFaas/RequireKey annotation.",
 		})
+	case decision == access.DenyOtherAddress:
+		refusal := validate.NotFound()
+		refusal.Detail = "This function has a host name or a Service of its own, and serves external callers only there."
+		Refuse(w, refusal)
 	case action == access.UseData:
 		problem.Write(w, data.NotFound())
 	case action == access.UseStreams:
@@ -113,7 +117,7 @@ func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 		Type:   problem.TypePaused,
 		Title:  "Function paused",
 		Detail: "An operator has paused " + f.Name() + " for maintenance. Async calls are accepted, and wait until " +
-			info.projects.Suggester().Command("resume", f.Name()) + ".",
+			info.suggester().Command("resume", f.Name()) + ".",
 	}
 	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
 		if !info.Caller.May(access.SeeDependencies) {

@@ -28,7 +28,7 @@ type RequestInfo struct {
 	Function *replica.Function
 	// Port is set together with Function if the request arrived on one of the function's own ports.
 	Port *replica.Port
-	// ProjectPort is set if the request arrived on a project's port. Route then holds the translated name.
+	// ProjectPort is set if the request arrived on a port of a local stack or project. Route then holds the translated name.
 	ProjectPort *projects.Port
 	// IsFromRelay is true if the caller is a replica whose X-Forwarded-For, -Proto and -Host reach the function.
 	IsFromRelay bool
@@ -59,15 +59,12 @@ type RequestInfo struct {
 	ReceivedAt time.Time
 
 	portConn          *PortConn // nil unless the request arrived on a function's port
-	projects          *projects.Set
+	api               *API
 	span              tracing.RequestSpan
 	writer            responseWriter // wraps the server's writer; stored by value to save an allocation
 	stallStream       *stall.Stream  // nil unless the request is an HTTP/2 stream that may stall
 	hasAwaitedAddress bool           // see API.AwaitAddress
 	wasShed           bool           // the request was refused because of CPU overload
-
-	// ownLinkSeesFailures is true if a link from the response to its own address would have access.SeeFailures.
-	ownLinkSeesFailures bool
 
 	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the
 	// functions' annotations allow.

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -77,14 +76,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 		info.WorkerAuthorization = r.Header["Authorization"]
 	}
 	info.Caller = a.authenticate(r, identity.caller)
-	if a.OwnPagesSeeFailures && info.RoutedByHost && isWindowNavigation(r) {
-		fromOwnPage := info.Caller // who the caller is after a reload or a link within the function's origin
-		fromOwnPage.SeeFailuresLike(a.identifyAsTyped(r, info))
-		if r.Header.Get("Sec-Fetch-Site") == "same-origin" {
-			info.Caller = fromOwnPage
-		}
-		info.ownLinkSeesFailures = fromOwnPage.May(access.SeeFailures)
-	}
+	a.recallLocalProcess(r, info)
 	return w
 }
 

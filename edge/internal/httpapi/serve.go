@@ -61,9 +61,10 @@ func (a *API) beginRequest(
 	*info = RequestInfo{
 		OnInternalListener: onInternalListener,
 		ReceivedAt:         time.Now(),
-		projects:           a.Projects,
+		api:                a,
 		writer:             responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
+	info.writer.info = info
 	switch tag := serve.ConnTag(r).(type) {
 	case *PortConn:
 		info.portConn = tag

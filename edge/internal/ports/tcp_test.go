@@ -116,6 +116,12 @@ func TestConnectionWaitsForReplicaPortThatOpensLate(t *testing.T) {
 	}
 }
 
+// setOwnAddress makes a replica a container, which has its address to itself.
+func setOwnAddress(r *wire.Replica, host string) {
+	r.Host = host
+	r.Identity = &wire.Identity{Addresses: []*wire.OwnAddress{{Ip: host}}}
+}
+
 func TestAdmission(t *testing.T) {
 	t.Parallel()
 	const sibling, untrusted, otherNamespace = "127.0.0.5", "127.0.0.6", "127.0.0.7"
@@ -125,7 +131,7 @@ func TestAdmission(t *testing.T) {
 		"other": {otherNamespace, "other", "Trusted"},
 	} {
 		rec := record(name, 1)
-		rec.Replicas[0].Host = c.host
+		setOwnAddress(rec.Replicas[0], c.host)
 		rec.Namespace = c.namespace
 		f.apply(rec, "DefaultTrust", c.trust)
 	}
@@ -165,7 +171,7 @@ func TestNewReplicaIsAdmittedOnceItsAddressIsKnown(t *testing.T) {
 	starting, started := record("web", 0), record("web", 1)
 	starting.Wanted = 1
 	started.Wanted = 1
-	started.Replicas[0].Host = newReplica
+	setOwnAddress(started.Replicas[0], newReplica)
 	f.apply(starting)
 	early, outsider := f.dial(newReplica, grant.Port), f.dial(external, grant.Port)
 	testkit.Consistently(t, 50*time.Millisecond, "nothing wakes", func() bool {

@@ -11,7 +11,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Port is a project's port, and the tag of its connections (see serve.ConnTag).
+// IPv6Alias is the tag of a connection to the public port on ::1, for an edge that listens on 127.0.0.1. Some clients
+// resolve localhost only to ::1. They count as 127.0.0.1, so that settings need not list both addresses.
+type IPv6Alias struct{}
+
+// Port is the port of a stack or project, and the tag of its connections (see serve.ConnTag).
 type Port struct {
 	names atomic.Pointer[wire.LocalProject]
 	close func()

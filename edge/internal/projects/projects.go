@@ -1,32 +1,48 @@
-// Package projects serves the loopback ports of the projects that `slimfaas up` had to rename, because another project
-// declares the same function or job.
+// Package projects serves the further loopback ports of a local stack's edge. The public listener's server handles
+// their connections, so its TLS, limits and routes apply.
 //
-// The public listener's server handles their connections, so its TLS, limits and access rules apply. The only
-// difference is that the project's declared names are translated, before any rule looks at them.
+// The stack's port is SLIMFAAS_URL for its programs, and callers there are internal. A project of `slimfaas up` has
+// such a port of its own if it was renamed, because another project declares the same function or job. There, its
+// declared names are translated before any access rule looks at them.
 package projects
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"strconv"
+	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Set follows a file that holds wire.LocalProjects. A nil Set has no projects.
+// Options configure a Set.
+type Options struct {
+	// StackPort is 0 outside a local stack.
+	StackPort int
+	// File holds wire.LocalProjects. It is empty except under `slimfaas up`.
+	File string
+	Log  *slog.Logger
+}
+
+// Set has the ports of a local stack and its projects. A nil Set has none.
 type Set struct {
-	path    string
-	log     *slog.Logger
+	opts    Options
 	current atomic.Pointer[wire.LocalProjects]
 	reloads chan chan<- reloadResult
-	ports   map[int]*Port // used only by Run
+	ports   map[int]*Port // of the projects; used only by Run
+
+	stackListener *net.TCPListener
+	aliasListener *net.TCPListener // nil unless ::1 needs a listener of its own
 }
 
 type reloadResult struct {
@@ -34,24 +50,65 @@ type reloadResult struct {
 	err        error
 }
 
-// New returns the Set of a file, or nil if path is empty.
-func New(path string, log *slog.Logger) *Set {
-	if path == "" {
+// New returns a Set, or nil outside a local stack.
+func New(o Options) *Set {
+	if o.StackPort == 0 {
 		return nil
 	}
-	s := &Set{path: path, log: log, reloads: make(chan chan<- reloadResult), ports: map[int]*Port{}}
+	s := &Set{opts: o, reloads: make(chan chan<- reloadResult), ports: map[int]*Port{}}
 	s.current.Store(&wire.LocalProjects{})
 	return s
 }
 
-// Run passes the connections of the projects' ports to server until ctx is done, and then closes the ports.
+// AcceptsProjects reports whether this is the stack of `slimfaas up`.
+func (s *Set) AcceptsProjects() bool { return s != nil && s.opts.File != "" }
+
+// Listen opens the stack's port, and the IPv6Alias of the public listener, whose address is public.
+func (s *Set) Listen(ctx context.Context, public netip.AddrPort) (err error) {
+	if s == nil {
+		return nil
+	}
+	s.stackListener, err = listen(ctx, "127.0.0.1", s.opts.StackPort)
+	if err != nil {
+		return fmt.Errorf("opening EDGE_STACK_PORT: %w", err)
+	}
+	// A listener on all addresses includes ::1 already. Any other error means that the machine has no IPv6.
+	if host := public.Addr().Unmap(); host.IsLoopback() && host.Is4() {
+		s.aliasListener, err = listen(ctx, "::1", int(public.Port()))
+		if errors.Is(err, syscall.EADDRINUSE) {
+			s.opts.Log.Warn("localhost reaches the edge only over IPv4, because another program has its port on ::1",
+				"port", public.Port())
+		}
+	}
+	return nil
+}
+
+func listen(ctx context.Context, host string, port int) (*net.TCPListener, error) {
+	var config net.ListenConfig
+	config.SetMultipathTCP(false) // as on the public listener
+	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	if err != nil {
+		return nil, err
+	}
+	return listener.(*net.TCPListener), nil
+}
+
+// Run passes the connections of all ports to server until ctx is done, and then closes the ports.
 func (s *Set) Run(ctx context.Context, server *serve.Server) {
 	if s == nil {
 		return
 	}
+	stackPort := &Port{}
+	stackPort.names.Store(&wire.LocalProject{})
+	defer s.accept(ctx, server, s.stackListener, stackPort)()
+	if s.aliasListener != nil {
+		defer s.accept(ctx, server, s.aliasListener, IPv6Alias{})()
+	}
 	defer s.closePortsExcept(nil)
-	if result := s.load(ctx, server); result.err != nil {
-		s.log.Error("project ports not opened", "err", result.err)
+	if s.AcceptsProjects() {
+		if result := s.load(ctx, server); result.err != nil {
+			s.opts.Log.Error("project ports not opened", "err", result.err)
+		}
 	}
 	for {
 		select {
@@ -63,9 +120,24 @@ func (s *Set) Run(ctx context.Context, server *serve.Server) {
 	}
 }
 
+// accept passes the connections of a listener to server, with a tag. stop closes the listener.
+func (s *Set) accept(ctx context.Context, server *serve.Server, listener *net.TCPListener, tag any) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var accepting sync.WaitGroup
+	accepting.Go(func() {
+		if err := serve.AcceptUntilDone(ctx, listener, func(c *net.TCPConn) { server.AdoptAsOwn(c, tag) }); err != nil {
+			s.opts.Log.Error("local port failed; restart SlimFaas", "address", listener.Addr().String(), "err", err)
+		}
+	})
+	return func() {
+		cancel()
+		accepting.Wait()
+	}
+}
+
 func (s *Set) load(ctx context.Context, server *serve.Server) reloadResult {
 	var wanted wire.LocalProjects
-	text, err := os.ReadFile(s.path)
+	text, err := os.ReadFile(s.opts.File)
 	if err == nil {
 		err = json.Unmarshal(text, &wanted)
 	}
@@ -79,7 +151,7 @@ func (s *Set) load(ctx context.Context, server *serve.Server) reloadResult {
 		if p := s.ports[number]; p != nil {
 			p.names.Store(&names)
 		} else if err := s.openPort(ctx, server, number, &names); err != nil {
-			s.log.Error("project port not opened", "folder", names.Folder, "err", err)
+			s.opts.Log.Error("project port not opened", "folder", names.Folder, "err", err)
 			portErrors[number] = err.Error()
 		}
 	}
@@ -87,27 +159,14 @@ func (s *Set) load(ctx context.Context, server *serve.Server) reloadResult {
 }
 
 func (s *Set) openPort(ctx context.Context, server *serve.Server, number int, names *wire.LocalProject) error {
-	var config net.ListenConfig
-	config.SetMultipathTCP(false) // as on the public listener
-	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(number)))
+	listener, err := listen(ctx, "127.0.0.1", number)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	p := &Port{close: func() {
-		cancel()
-		<-done
-	}}
+	p := &Port{}
 	p.names.Store(names)
+	p.close = s.accept(ctx, server, listener, p)
 	s.ports[number] = p
-	go func() {
-		defer close(done)
-		err := serve.AcceptUntilDone(ctx, listener.(*net.TCPListener), func(c *net.TCPConn) { server.AdoptAsOwn(c, p) })
-		if err != nil {
-			s.log.Error("project port failed; restart the project", "folder", names.Folder, "err", err)
-		}
-	}()
 	return nil
 }
 
@@ -122,7 +181,7 @@ func (s *Set) closePortsExcept(keep map[int]wire.LocalProject) {
 
 // WithReloadRoute adds wire.LocalPathReloadProjects to a handler. The route needs no key, because it takes no input.
 func (s *Set) WithReloadRoute(next http.Handler) http.Handler {
-	if s == nil {
+	if !s.AcceptsProjects() {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -145,13 +204,13 @@ func (s *Set) WithReloadRoute(next http.Handler) http.Handler {
 	})
 }
 
-// HasPort reports whether a project has this port.
+// HasPort reports whether the stack or a project has this port.
 func (s *Set) HasPort(number int) bool {
 	if s == nil {
 		return false
 	}
 	_, ok := s.current.Load().Ports[number]
-	return ok
+	return ok || number == s.opts.StackPort
 }
 
 // Suggester returns the formatter for the commands that this edge's messages suggest.

@@ -68,7 +68,7 @@ type ownedAddress struct {
 }
 
 // ownersByAddress returns the addresses that identify the snapshot's replicas or runs as callers. Equal owners of
-// one address appear once, because on a laptop all replicas have the same address.
+// one address appear once.
 func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addressOwner] {
 	return func(yield func(netip.Addr, addressOwner) bool) {
 		record := snapshot.record
@@ -78,6 +78,9 @@ func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addres
 				addr, err := netip.ParseAddr(address.GetIp())
 				if err != nil {
 					continue // a host name
+				}
+				if addr.IsLoopback() && r.GetIdentity() == nil {
+					continue // a local process shares its address with every program of the machine
 				}
 				owner := addressOwner{
 					namespace:             record.GetNamespace(),

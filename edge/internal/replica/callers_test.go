@@ -66,7 +66,7 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
 	t.Parallel()
 	s := replica.NewSet(load.NewTracker())
-	addr := netip.MustParseAddr("127.0.0.1")
+	addr := netip.MustParseAddr("192.0.2.1")
 	for i, step := range []struct {
 		function    string
 		replicas    int
@@ -81,6 +81,21 @@ func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
 		s.Apply(record, &function.Specification{})
 		if got := s.Trusts(addr); got != step.wantTrusted {
 			t.Errorf("Trusts() after %s was scaled to %d = %t, want %t", step.function, step.replicas, got, step.wantTrusted)
+		}
+	}
+}
+
+func TestLocalProcessDoesNotOwnLoopback(t *testing.T) {
+	t.Parallel()
+	s := replica.NewSet(load.NewTracker())
+	for i, host := range []string{"127.0.0.1", "127.0.0.2", "::1"} {
+		r := newReplica(i, ready)
+		r.Host = host
+		record := &wire.FunctionRecord{Name: "a", Version: &wire.Version{Epoch: 1, Seq: uint64(i + 1)}}
+		record.Replicas = append(record.Replicas, r)
+		s.Apply(record, &function.Specification{})
+		if s.Trusts(netip.MustParseAddr(host)) {
+			t.Errorf("Trusts(%s) = true, want false, because every program of the machine has that address", host)
 		}
 	}
 }

@@ -28,6 +28,7 @@ type Function struct {
 	roundRobinCounter atomic.Uint32 // rotates among replicas that are equally loaded
 	lastWakeCall      atomic.Pointer[wakeCall]
 	lastBypass        atomic.Pointer[ruleBypass]
+	refusedAtUnixMs   atomic.Int64 // see RecordCallAtOtherAddress
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"context"
+	"iter"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -56,28 +59,50 @@ func (f *Function) admitNested(origin *Function) (*Lease, bool) {
 	return nil, false
 }
 
-// OriginsAt finds the functions with a replica at addr. Local processes share their address with every other program,
-// so they are returned by process group instead. The result must not be used to grant access.
-func (f *Function) OriginsAt(addr netip.Addr) (origin *Function, byProcessGroup map[int]*Function) {
-	byProcessGroup = map[int]*Function{}
+// FindOrigin returns the function whose replica calls f from addr, or nil. Local processes share their address with
+// every other program, so they are found by their connection. The result must not be used to grant access.
+func (f *Function) FindOrigin(ctx context.Context, addr netip.Addr, conn sockowner.Conn) (origin *Function) {
 	ip := addr.Unmap().String()
-	isCaller := func(own *wire.OwnAddress) bool { return own.GetIp() == ip }
-	for _, value := range f.set.functions.Range {
-		candidate := value.(*Function)
-		for _, r := range candidate.Record().GetReplicas() {
-			switch {
-			case r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE &&
-				r.GetNestedCalls() == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED:
-			case addr.IsLoopback():
-				if group := processGroup(r); group > 0 {
-					byProcessGroup[group] = candidate
+	isCaller := func(r *wire.Replica) bool {
+		hasIP := func(own *wire.OwnAddress) bool { return own.GetIp() == ip }
+		return r.GetHost() == ip || slices.ContainsFunc(r.GetIdentity().GetAddresses(), hasIP)
+	}
+	if addr.IsLoopback() {
+		group, _ := f.set.replicaProcesses.Find(ctx, conn) // after an error, the origin is unknown
+		isCaller = func(r *wire.Replica) bool { return group != 0 && processGroup(r) == group }
+	}
+	for candidate, r := range f.set.possibleOrigins() {
+		if origin != f && isCaller(r) {
+			origin = candidate
+		}
+	}
+	return origin
+}
+
+// possibleOrigins yields the replicas that may make nested calls, with their functions.
+func (s *Set) possibleOrigins() iter.Seq2[*Function, *wire.Replica] {
+	return func(yield func(*Function, *wire.Replica) bool) {
+		for _, value := range s.functions.Range {
+			f := value.(*Function)
+			for _, r := range f.Record().GetReplicas() {
+				hasEnded := r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE &&
+					r.GetNestedCalls() == wire.NestedCalls_NESTED_CALLS_UNSPECIFIED
+				if !hasEnded && !yield(f, r) {
+					return
 				}
-			case origin != f && (r.GetHost() == ip || slices.ContainsFunc(r.GetIdentity().GetAddresses(), isCaller)):
-				origin = candidate
 			}
 		}
 	}
-	return origin, byProcessGroup
+}
+
+// listProcessGroups returns the process groups of the possibleOrigins.
+func (s *Set) listProcessGroups(context.Context) (groups []int, _ error) {
+	for _, r := range s.possibleOrigins() {
+		if group := processGroup(r); group > 0 {
+			groups = append(groups, group)
+		}
+	}
+	return groups, nil
 }
 
 // processGroup returns the process group of a replica that the local supervisor runs, or 0. Such a replica leads its

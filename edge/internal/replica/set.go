@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,6 +57,8 @@ type Set struct {
 
 	eventIndex eventIndex
 
+	replicaProcesses *sockowner.Finder // for FindOrigin
+
 	slotReports slotReportState
 
 	timesReplicasAvoided atomic.Uint64
@@ -68,7 +71,9 @@ type Set struct {
 
 // NewSet returns an empty Set that counts its calls in loads.
 func NewSet(loads *load.Tracker) *Set {
-	return &Set{loads: loads, jobs: map[string]*functionSnapshot{}}
+	s := &Set{loads: loads, jobs: map[string]*functionSnapshot{}}
+	s.replicaProcesses = sockowner.NewFinder(s.listProcessGroups)
+	return s
 }
 
 // Get finds a function by its exact name.

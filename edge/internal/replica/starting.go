@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -251,7 +252,7 @@ func (c *startingCallers) changeSignal() <-chan struct{} {
 
 // trackAddress is startingCallers.track for any address. runningSince may be zero.
 func (s *Set) trackAddress(addr netip.Addr, runningSince time.Time) (remainingWait time.Duration) {
-	if !addr.IsValid() || len(s.ownersOf(addr)) > 0 {
+	if !addr.IsValid() || access.IsLocalhost(addr) || len(s.ownersOf(addr)) > 0 {
 		return 0
 	}
 	isLocal := slices.ContainsFunc(s.LocalNetworks, func(network netip.Prefix) bool {
@@ -273,7 +274,7 @@ func (s *Set) WaitForAddress(ctx context.Context, addr netip.Addr) { s.waitFor(c
 // TrackPublisher is like TrackCaller, but leaves out the replicas and job runs that are younger than the publisher's
 // connection, or than the pod that has its address. connectedAt is zero if it is not known.
 func (s *Set) TrackPublisher(addr netip.Addr, connectedAt time.Time) (mayBeStarting bool) {
-	if len(s.ownersOf(addr)) > 0 {
+	if access.IsLocalhost(addr) || len(s.ownersOf(addr)) > 0 {
 		return false // without taking a lock
 	}
 	return s.trackAddress(addr, s.starting.runningSince(addr, connectedAt)) > 0

@@ -273,7 +273,7 @@ var patterns = []pattern{
 	{family: Worker, metricsLabel: "/ws", literal: "ws", methods: getOnly, noCORS: true, action: access.RegisterWorker},
 	{family: Health, literal: "health", noTrailingSlash: true, methods: commonMethods, action: access.ReadStatus},
 	{family: Ready, literal: "ready", noTrailingSlash: true, methods: commonMethods, action: access.ReadStatus},
-	{family: Metrics, literal: "metrics", methods: getOrHead, action: access.ReadStatus},
+	{family: Metrics, literal: "metrics", methods: getOrHead, action: access.ReadMetrics},
 	{
 		family:       JobLogs,
 		metricsLabel: "/job/{functionName}/{elementId}/logs",

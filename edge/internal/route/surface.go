@@ -48,6 +48,8 @@ func (p *pattern) describeAllowedCallers() string {
 		return "operators"
 	case access.Publish, access.Wake, access.ManageRuns, access.StartRuns:
 		return "callers with a key, where keys are asked for"
+	case access.ReadMetrics:
+		return "internal callers"
 	case access.UseData:
 		return "callers who may use data"
 	case access.UseStreams:

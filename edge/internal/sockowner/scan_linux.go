@@ -32,9 +32,14 @@ func scan(ctx context.Context, groups []int) owners {
 	for _, read := range []func() (procfs.NetTCP, error){fs.NetTCP, fs.NetTCP6} {
 		table, _ := read() // there is none for IPv6 if that is turned off
 		for _, row := range table {
-			if addr, ok := netip.AddrFromSlice(row.LocalAddr); ok && row.Inode != 0 {
-				local := netip.AddrPortFrom(addr.Unmap(), uint16(row.LocalPort))
-				found[local] = max(found[local], groupByFile[fmt.Sprintf("socket:[%d]", row.Inode)])
+			local, _ := netip.AddrFromSlice(row.LocalAddr)
+			peer, _ := netip.AddrFromSlice(row.RemAddr)
+			c := Conn{
+				Client: netip.AddrPortFrom(local, uint16(row.LocalPort)),
+				Server: netip.AddrPortFrom(peer, uint16(row.RemPort)),
+			}.normalized()
+			if row.Inode != 0 { // no process has the socket of a closed connection
+				found[c] = max(found[c], groupByFile[fmt.Sprintf("socket:[%d]", row.Inode)])
 			}
 		}
 	}

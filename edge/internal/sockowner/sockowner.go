@@ -1,5 +1,8 @@
 // Package sockowner finds the process group that has opened a loopback connection. On a laptop, nothing else tells the
 // calls of a function from those of any other program.
+//
+// A connection is identified by both of its ends. Linux gives one source port to several connections if their
+// destinations differ, so the client's end alone could be that of another process.
 package sockowner
 
 import (
@@ -10,49 +13,86 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// lsofTimeout bounds lsof, which can hang on an unresponsive file system.
-const lsofTimeout = 10 * time.Second
-
-// owners maps the local ends of TCP connections to their process groups. The group is 0 if it was not asked for.
-type owners map[netip.AddrPort]int
-
-// A scan reads tables of the whole system, so one runs at a time, and serves all lookups that have waited for it.
-var (
-	scanLock = make(chan struct{}, 1) // guards lastScan
-	lastScan struct {
-		startedAt time.Time
-		groups    []int
-		owners    owners
-	}
+const (
+	// lsofTimeout bounds lsof, which can hang on an unresponsive file system.
+	lsofTimeout = 10 * time.Second
+	// Any caller can cause a scan. After a burst, scans therefore take only one part in scanPeriodFactor of the time.
+	scanPeriodFactor = 5
+	scanBurst        = time.Second
 )
 
-// Find returns which of the sorted process groups has the TCP connection whose local end is client, or 0.
-func Find(ctx context.Context, client netip.AddrPort, groups []int) int {
-	client = netip.AddrPortFrom(client.Addr().Unmap(), client.Port())
-	group, isListed := currentOwners(ctx, groups)[client]
-	if !isListed { // a table that changes while it is read can omit a row
-		group = currentOwners(ctx, groups)[client]
-	}
-	return group
+// Conn is a TCP connection, as its client sees it.
+type Conn struct{ Client, Server netip.AddrPort }
+
+// normalized returns c without the IPv4-in-IPv6 prefixes that a dual-stack socket adds.
+func (c Conn) normalized() Conn {
+	unmap := func(end netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(end.Addr().Unmap(), end.Port()) }
+	return Conn{Client: unmap(c.Client), Server: unmap(c.Server)}
 }
 
-// currentOwners returns the result of a scan that began after the call, or nil if ctx ends first.
-func currentOwners(ctx context.Context, groups []int) owners {
+// owners maps connections to their process groups. The group is 0 if it was not asked for.
+type owners map[Conn]int
+
+// A Finder looks for connections among some process groups. A scan reads tables of the whole system, so one runs at a
+// time, and serves all lookups that have waited for it.
+type Finder struct {
+	listGroups func(context.Context) ([]int, error)
+	scan       func(ctx context.Context, groups []int) owners
+
+	lock       chan struct{} // guards the fields below
+	startedAt  time.Time     // of the last scan
+	found      owners
+	err        error
+	nextScanAt time.Time
+}
+
+// NewFinder returns a Finder that calls listGroups before each scan.
+func NewFinder(listGroups func(context.Context) ([]int, error)) *Finder {
+	return &Finder{listGroups: listGroups, scan: scan, lock: make(chan struct{}, 1)}
+}
+
+// Find returns which of the process groups has opened c, or 0.
+func (f *Finder) Find(ctx context.Context, c Conn) (group int, err error) {
+	c = c.normalized()
+	found, err := f.currentOwners(ctx)
+	if _, isListed := found[c]; err == nil && len(found) > 0 && !isListed { // a table that changes can omit a row
+		found, err = f.currentOwners(ctx)
+	}
+	return found[c], err
+}
+
+// currentOwners returns the result of a scan that began after the call.
+func (f *Finder) currentOwners(ctx context.Context) (owners, error) {
 	calledAt := time.Now()
 	select {
-	case scanLock <- struct{}{}:
-		defer func() { <-scanLock }()
+	case f.lock <- struct{}{}:
+		defer func() { <-f.lock }()
 	case <-ctx.Done():
-		return nil
+		return nil, ctx.Err()
 	}
-	if !lastScan.startedAt.After(calledAt) || !slices.Equal(lastScan.groups, groups) {
-		lastScan.startedAt = time.Now()
-		lastScan.groups = groups
-		lastScan.owners = scan(context.WithoutCancel(ctx), groups)
+	if f.startedAt.After(calledAt) {
+		return f.found, f.err
 	}
-	return lastScan.owners
+	if wait := time.Until(f.nextScanAt); wait > 0 && !notify.Sleep(ctx, wait) {
+		return nil, ctx.Err()
+	}
+	f.startedAt = time.Now()
+	ctx = context.WithoutCancel(ctx) // others wait for the result
+	var groups []int
+	f.found = nil
+	groups, f.err = f.listGroups(ctx)
+	if len(groups) > 0 {
+		f.found = f.scan(ctx, groups)
+	}
+	if earliest := f.startedAt.Add(-scanBurst); f.nextScanAt.Before(earliest) {
+		f.nextScanAt = earliest
+	}
+	f.nextScanAt = f.nextScanAt.Add(scanPeriodFactor * time.Since(f.startedAt))
+	return f.found, f.err
 }
 
 // scanWithLsof is for systems without /proc.
@@ -73,9 +113,12 @@ func parseLsof(out string, groups []int) owners {
 				group = 0
 			}
 		}
-		text, _, isConnected := strings.Cut(line[1:], "->")
-		if local, err := netip.ParseAddrPort(text); err == nil && isConnected {
-			found[local] = max(found[local], group)
+		localText, peerText, _ := strings.Cut(line[1:], "->")
+		local, localErr := netip.ParseAddrPort(localText)
+		peer, peerErr := netip.ParseAddrPort(peerText)
+		if localErr == nil && peerErr == nil {
+			c := Conn{Client: local, Server: peer}.normalized()
+			found[c] = max(found[c], group)
 		}
 	}
 	return found

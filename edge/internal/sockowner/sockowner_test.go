@@ -3,14 +3,27 @@
 package sockowner
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"net"
 	"net/netip"
+	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
-func TestFindsGroupOfClient(t *testing.T) {
+func finderOf(groups ...int) *Finder {
+	return NewFinder(func(context.Context) ([]int, error) { return groups, nil })
+}
+
+func connBetween(client, server string) Conn {
+	return Conn{Client: netip.MustParseAddrPort(client), Server: netip.MustParseAddrPort(server)}
+}
+
+func TestFindsGroupByBothEnds(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -21,20 +34,68 @@ func TestFindsGroupOfClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	client := netip.MustParseAddrPort(conn.LocalAddr().String())
+	opened := connBetween(conn.LocalAddr().String(), conn.RemoteAddr().String())
 	own := syscall.Getpgrp()
-	if got := Find(t.Context(), client, []int{own, own + 1}); got != own {
-		t.Errorf("group %d, want %d", got, own)
-	}
-	if got := Find(t.Context(), client, []int{own + 1}); got != 0 {
-		t.Errorf("group %d, although it does not have the connection", got)
+	for name, c := range map[string]struct {
+		finder *Finder
+		conn   Conn
+		want   int
+	}{
+		"own connection":                     {finderOf(own+1, own), opened, own},
+		"group that is not asked for":        {finderOf(own + 1), opened, 0},
+		"same source port to another server": {finderOf(own), connBetween(opened.Client.String(), "127.0.0.1:1"), 0},
+	} {
+		if got, err := c.finder.Find(t.Context(), c.conn); got != c.want || err != nil {
+			t.Errorf("%s: Find() = %d, %v, want %d", name, got, err, c.want)
+		}
 	}
 }
 
+func TestFindFailsWithoutGroups(t *testing.T) {
+	want := errors.New("no supervisor")
+	finder := NewFinder(func(context.Context) ([]int, error) { return nil, want })
+	if got, err := finder.Find(t.Context(), Conn{}); got != 0 || !errors.Is(err, want) {
+		t.Errorf("Find() = %d, %v, want 0, %v", got, err, want)
+	}
+}
+
+func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const scanTime, floodTime = 10 * time.Millisecond, time.Minute
+		conn := connBetween("127.0.0.1:1", "127.0.0.1:2")
+		finder := finderOf(7)
+		var scanning time.Duration
+		finder.scan = func(context.Context, []int) owners {
+			<-time.After(scanTime)
+			scanning += scanTime
+			return owners{conn: 7}
+		}
+		end := time.Now().Add(floodTime)
+		var callers sync.WaitGroup
+		for range 20 {
+			callers.Go(func() {
+				for time.Now().Before(end) {
+					calledAt := time.Now()
+					got, err := finder.Find(t.Context(), conn)
+					if waited := time.Since(calledAt); got != 7 || err != nil || waited > 12*scanTime {
+						t.Errorf("Find() = %d, %v after %v, want 7 within two periods", got, err, waited)
+						return
+					}
+					<-time.After(time.Millisecond)
+				}
+			})
+		}
+		callers.Wait()
+		if limit := (floodTime + 2*scanBurst) / scanPeriodFactor; scanning > limit {
+			t.Errorf("scans took %v of %v, want at most %v", scanning, floodTime, limit)
+		}
+	})
+}
+
 func TestParseLsof(t *testing.T) {
-	got := parseLsof("p8\ng7\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\np9\ng9\nf3\nn[::1]:6->[::1]:5\n", []int{7})
-	want := owners{netip.MustParseAddrPort("[::1]:5"): 7, netip.MustParseAddrPort("[::1]:6"): 0}
+	got := parseLsof("p8\ng7\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\np9\ng9\nf3\nn[::1]:5->[::1]:7\n", []int{7})
+	want := owners{connBetween("[::1]:5", "[::1]:6"): 7, connBetween("[::1]:5", "[::1]:7"): 0}
 	if !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("parseLsof() = %v, want %v", got, want)
 	}
 }

@@ -348,7 +348,7 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 		fn.StartedUnseenAt = latestStart(workload.Replicas, fn.FirstSeenAt)
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
-	spec.AddedHost = workload.AddedHost
+	spec.SetAddedHost(workload.AddedHost, workload.Annotations)
 	fn.Spec = &spec
 	fn.ConfigErrors = slices.Concat(problems.Strings(), workload.SetupErrors)
 	fn.Warnings = function.Warnings(workload.Name, workload.Annotations)

@@ -54,7 +54,7 @@ func (o *options) applyPortFlag(m *manifest.Manifest) error {
 	return nil
 }
 
-// functionURLs returns the addresses to print for a function that runs under name, the preferred one first.
+// functionURLs returns the addresses to print for a public function that runs under name, the preferred one first.
 // entryURL is the stack's entry point, and portURLs are those of the function's own ports. goos is the
 // operating system on which the user opens them.
 func functionURLs(goos, name string, spec *function.Specification, entryURL string, portURLs []string) []string {
@@ -64,26 +64,30 @@ func functionURLs(goos, name string, spec *function.Specification, entryURL stri
 	var urls []string
 	// host is NAME.localhost, or "" if the name is not valid in a host name.
 	host := manifest.LocalhostName(name)
-	hasHostURL := host != "" && spec.DefaultVisibility != function.Private
+	hasHostURL := host != ""
 	if hasHostURL {
 		urls = append(urls, hostURL(entryURL, host))
 	}
 	// Not every client resolves *.localhost, so a function without an HTTP port also gets its path.
-	if !slices.ContainsFunc(portURLs, isHTTPURL) {
+	if !slices.ContainsFunc(portURLs, isHTTPURL) && !spec.HasOwnHost {
 		urls = append(urls, entryURL+"/function/"+name+"/")
 	}
 	urls = append(urls, portURLs...)
 	// Safari cannot resolve *.localhost before macOS 26, so the first numeric HTTP address moves to the front.
-	if goos == "darwin" && hasHostURL {
+	if goos == "darwin" && hasHostURL && slices.ContainsFunc(urls[1:], isHTTPURL) {
 		i := 1 + slices.IndexFunc(urls[1:], isHTTPURL)
 		return slices.Concat(urls[i:i+1], urls[:i], urls[i+1:])
 	}
 	return urls
 }
 
-// urlsOf returns those of a function's functionURLs that lead to it.
+// urlsOf returns those of a function's functionURLs that lead to it. Only the second port serves a private one.
 func (s *session) urlsOf(f manifest.Function) []string {
 	name := s.assignedName(f.Name)
+	if f.Spec.DefaultVisibility == function.Private && !f.Spec.TCPOnly {
+		tcpURLs := slices.DeleteFunc(slices.Clone(s.joinResult.PortURLs[name]), isHTTPURL)
+		return append([]string{s.joinResult.Dashboard + "/function/" + name + "/"}, tcpURLs...)
+	}
 	host := manifest.LocalhostName(name)
 	urls := functionURLs(runtime.GOOS, name, &f.Spec, s.joinResult.URL, s.joinResult.PortURLs[name])
 	return slices.DeleteFunc(urls, func(url string) bool {

@@ -93,18 +93,6 @@ func (s *Set) ReportAddresses() []string {
 	return notes
 }
 
-// ForwardPorts opens the further addresses of the edges, and serves them in goroutines of wg until ctx is done.
-func (s *Set) ForwardPorts(ctx context.Context, wg *sync.WaitGroup) {
-	if s.opts.DockerDriverDir != "" {
-		return
-	}
-	if forwarder, err := listenIPv6Loopback(s.plan.publicAddress(0)); err != nil {
-		s.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
-	} else if forwarder != nil {
-		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
-	}
-}
-
 // Start starts all components and keeps them running. It calls abortStart if one keeps failing before the stack is
 // ready.
 func (s *Set) Start(starter restarter.Starter, abortStart func(error)) {

@@ -39,6 +39,9 @@ type Edges struct {
 // URL returns the public URL of the first edge.
 func (e *Edges) URL() string { return e.URLOfPort(e.plan.cluster.EntrypointPort) }
 
+// StackURL returns the URL that the stack's programs get as SLIMFAAS_URL. Its callers are internal.
+func (e *Edges) StackURL() string { return e.URLOfPort(e.plan.ports[edgeName(0)]["stack"]) }
+
 // URLOfPort is like URL, for another port on which the first edge serves the same routes.
 func (e *Edges) URLOfPort(port int) string { return entryURL(port, e.plan.environ[tlsCertFileEnvVar]) }
 

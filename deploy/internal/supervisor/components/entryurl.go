@@ -14,8 +14,8 @@ import (
 // proxies). If it is set, their public listeners accept only TLS.
 const tlsCertFileEnvVar = "EDGE_TLS_CERT_FILE"
 
-// entryURL returns the public URL of the first edge, which is shown to the user and passed to functions as
-// SLIMFAAS_URL. With a certificate it uses https, and the host "localhost" if the certificate is valid for
+// entryURL returns the URL of a port of the first edge that serves what its public listener serves.
+// With a certificate it uses https, and the host "localhost" if the certificate is valid for
 // that name but not for 127.0.0.1.
 func entryURL(port int, certificateFile string) string {
 	scheme, host := "http", "127.0.0.1"

@@ -173,11 +173,12 @@ func (p launchPlan) publicAddress(edgeIndex int) string {
 func (p launchPlan) edgeSpec(i int) process.Spec {
 	name := edgeName(i)
 	defaults := map[string]string{
-		// Loopback callers count as internal, and the public port also serves the administrative routes and
-		// WebSocket workers. EDGE_DRAIN, the time to finish requests at shutdown, ends before SIGKILL is due.
-		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true",
+		// As in SlimFaas for .NET, the public port has all routes. They serve only the callers who are allowed them.
+		"EDGE_INTERNAL_ON_PUBLIC": "true",
+		"EDGE_WORKERS_ON_PUBLIC":  "true",
+		// The time to finish requests at shutdown ends before SIGKILL is due.
 		"EDGE_DRAIN":           (defaultEdgeGracePeriod - 2*time.Second).String(),
-		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
+		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name),
 	}
 	if p.dockerDriverDir != "" {
 		defaults = map[string]string{"EDGE_DRAIN": containerDrainTimeout.String()}
@@ -203,6 +204,8 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 	}
 	if p.dockerDriverDir == "" {
 		overrides["EDGE_DRAIN_ON_SIGUSR1"] = "true" // for DrainEdges
+		overrides["EDGE_STACK_PORT"] = strconv.Itoa(p.ports[name]["stack"])
+		overrides["EDGE_STACK_DIR"] = p.stateDir.Root
 	}
 	// The components inherit the environment of the first `slimfaas up`. Override this setting, so that one
 	// project cannot expose the functions of later projects to other web origins.
@@ -241,6 +244,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	env := map[string]string{}
 	if p.dockerDriverDir == "" {
 		env["LOG_FORMAT"] = "text"
+		env[settings.SharedEnvironmentVariable] = "true" // each gets the .NET names of the others' settings too
 	}
 	if p.cluster.LogLevel != "" {
 		env["LOG_LEVEL"] = p.cluster.LogLevel
@@ -249,7 +253,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	prefix := strings.ToUpper(program) + "_"
 	for k, v := range p.environ {
 		if p.dockerDriverDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") ||
-			slices.Contains(inheritedEnvNames, k) || isValidLogSetting(k, v) {
+			slices.Contains(inheritedEnvNames, k) || isValidLogSetting(k, v) || p.isDotnetSetting(k) {
 			env[k] = v
 		}
 	}
@@ -264,6 +268,18 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 		// Keep enough output to quote the last line if the process fails.
 		OutputTailBytes: restarter.MaxErrorLineBytes,
 	}
+}
+
+// isDotnetSetting reports whether a variable names a setting as SlimFaas for .NET does, which ignores case.
+func (p launchPlan) isDotnetSetting(name string) bool {
+	section, _, hasSection := strings.Cut(strings.ReplaceAll(name, "__", ":"), ":")
+	switch strings.ToLower(section) {
+	case "slimfaas", "data":
+		return hasSection
+	case "kestrel", "logging": // the shell of `slimfaas up` is that of an application, which may be ASP.NET too
+		return hasSection && !p.acceptsClients
+	}
+	return false
 }
 
 // isValidLogSetting reports whether a variable is LOG_LEVEL or LOG_FORMAT with a value that the components accept.

@@ -101,7 +101,8 @@ func portRequests(c manifest.Cluster) []ports.Request {
 		all = append(all, ports.Request{Process: edgeName(i), Purpose: "public", FixedPort: c.EntrypointPort + i})
 		// The dashboard is served by the listener with the purpose "internal".
 		all = append(all, dashboardPortRequest(c, i))
-		for _, purpose := range []string{"websocket", "admin"} {
+		// "stack" is the port of SLIMFAAS_URL.
+		for _, purpose := range []string{"websocket", "admin", "stack"} {
 			all = append(all, ports.Request{Process: edgeName(i), Purpose: purpose})
 		}
 	}

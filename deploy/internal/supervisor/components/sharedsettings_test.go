@@ -69,3 +69,21 @@ func TestComponentsGetOnlyValidLogSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestEdgeGetsDotnetNamesOfSettings(t *testing.T) {
+	t.Parallel()
+	for name, wantUnderUp := range map[string]bool{
+		"SlimFaas__CorsAllowOrigin": true, "SLIMFAAS__TRUSTEDPROXIES__0": true, "Data:DefaultVisibility": true,
+		"Kestrel__Limits__MaxRequestBodySize": false, "Logging__LogLevel__Default": false,
+	} {
+		plan := planWith(name + "=x DATA=y Database__Password=z")
+		for _, plan.acceptsClients = range []bool{false, true} {
+			if got, want := plan.settingOf("edge", name) == "x", wantUnderUp || !plan.acceptsClients; got != want {
+				t.Errorf("the edge gets %s, under `slimfaas up` %t: %t, want %t", name, plan.acceptsClients, got, want)
+			}
+			if got := plan.settingOf("edge", "DATA") + plan.settingOf("edge", "Database__Password"); got != "" {
+				t.Errorf("the edge gets %q of an application's variables, want none", got)
+			}
+		}
+	}
+}

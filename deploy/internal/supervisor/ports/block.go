@@ -12,7 +12,7 @@ import (
 )
 
 // blockSize is the number of ports reserved for each stack, which is one local installation of SlimFaas. It
-// leaves ample room for the stack's processes: a queue node needs five ports, an edge (the proxy) four and a
+// leaves ample room for the stack's processes: a queue node needs five ports, an edge (the proxy) five and a
 // scaler two.
 const blockSize = 100
 

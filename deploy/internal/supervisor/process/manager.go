@@ -73,7 +73,7 @@ type Manager struct {
 
 	mu           sync.Mutex                // guards the fields below; held while forking and reaping
 	running      map[int]*Process          // the children that have not been reaped, by pid
-	liveMarks    map[string]bool           // marks of the processes whose shutdown is not complete
+	liveMarks    map[string]*Process       // the processes whose shutdown is not complete, by mark
 	startCount   int                       // makes each mark unique
 	logs         map[string]*logFile       // the open logs, by process name
 	runIndexes   map[string]*runIndex      // by process name; kept until the log is removed
@@ -173,7 +173,7 @@ func NewManager(o Options) (*Manager, error) {
 		closing:        make(chan struct{}),
 		quit:           make(chan struct{}),
 		running:        map[int]*Process{},
-		liveMarks:      map[string]bool{},
+		liveMarks:      map[string]*Process{},
 		logs:           map[string]*logFile{},
 		runIndexes:     map[string]*runIndex{},
 		lastWarnings:   map[notice.Owner][]string{},
@@ -330,7 +330,7 @@ func (m *Manager) forkOne(r startRequest) (*Process, error) {
 		p.startTicks = info.startTicks
 	}
 	m.running[pid] = p
-	m.liveMarks[p.mark] = true
+	m.liveMarks[p.mark] = p
 	if err := writePidFile(m.opts.PidDir, p); err != nil {
 		m.opts.Log.Error("writing pid file failed", "process", p.Name, "err", err)
 	}
@@ -396,7 +396,7 @@ func (m *Manager) sweepLoop() {
 			for pid := range marked {
 				mark := envValue(pid, envProcessMark)
 				m.mu.Lock()
-				if _, isDirectChild := m.running[pid]; !isDirectChild && !m.liveMarks[mark] && mark != "" {
+				if _, isDirectChild := m.running[pid]; !isDirectChild && m.liveMarks[mark] == nil && mark != "" {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 				m.mu.Unlock()

@@ -102,5 +102,5 @@ func (p *Process) SeesLiveMark(pid int) bool {
 	}
 	p.manager.mu.Lock()
 	defer p.manager.mu.Unlock()
-	return p.manager.liveMarks[mark]
+	return p.manager.liveMarks[mark] != nil
 }

@@ -113,7 +113,7 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
 	options.Attributes = message.EncodeAttributes(info.Function.Spec(), info.Subpath)
-	if !a.checkDelayAllowed(w, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
+	if !a.checkDelayAllowed(w, r, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
 	reservation, err := a.SubmissionBudget.Reserve(info.QuotaKey())

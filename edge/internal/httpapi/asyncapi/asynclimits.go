@@ -17,8 +17,13 @@ import (
 // checkDelayAllowed reports whether the caller may request a delay, and refuses the request if not. If
 // API keys are configured, callers without one are limited to MaxKeylessDelay, so that they cannot fill the
 // queue with calls that are not due for weeks.
-func (a Routes) checkDelayAllowed(w http.ResponseWriter, info *httpapi.RequestInfo, delay time.Duration) bool {
-	if a.MaxKeylessDelay <= 0 || delay <= a.MaxKeylessDelay || info.Caller.May(access.DelayFreely) {
+func (a Routes) checkDelayAllowed(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, delay time.Duration,
+) bool {
+	if a.MaxKeylessDelay <= 0 || delay <= a.MaxKeylessDelay {
+		return true
+	}
+	if info.Caller.May(access.DelayFreely) || a.api.FindLocalProcess(r, info) {
 		return true
 	}
 	httpapi.Refuse(w, validate.Refusal{

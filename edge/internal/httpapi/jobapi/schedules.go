@@ -240,6 +240,9 @@ func (j Routes) environmentVisibility(
 	if isInternal || !info.Caller.May(access.Operate) {
 		return func([]byte) bool { return true }, nil
 	}
+	if neighbor == nil {
+		kind = info.Caller.Kind() // which, unlike JobCaller, does not count an operator as a key's holder
+	}
 	visible := map[string]bool{}
 	if info.Caller.May(access.StartRuns) {
 		response, err := j.Queue.ListJobSchedules(ctx, &wire.ListJobSchedulesRequest{

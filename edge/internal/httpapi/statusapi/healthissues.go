@@ -9,6 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
@@ -45,9 +47,20 @@ func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, i
 		entry.IssueText = worstIssues[entry.Name].Text
 		entry.FunctionSummary = summaries[entry.Name]
 		if f, ok := h.api.FindFunction(entry.Name); ok {
-			entry.Address = h.PublicListener.WithHost(dashboard.HostOf(f))
+			entry.Address = h.addressOf(f)
 			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
 			entry.Unreachable = f.Record().GetUnreachable()
 		}
 	}
+}
+
+// addressOf returns where an operator can call f. That is the internal listener if the public one would refuse the
+// call, and its port is known.
+func (h *Home) addressOf(f *replica.Function) procstatus.Address {
+	host := dashboard.HostOf(f)
+	isRefused := f.Spec().DefaultVisibility == function.Private || (f.HasOwnAddress() && host == "")
+	if isRefused && h.api.InternalPort != nil {
+		return procstatus.Address{Port: h.api.InternalPort()}
+	}
+	return h.PublicListener.WithHost(host)
 }

@@ -115,7 +115,8 @@ func RegisterHome(api *httpapi.API, h *Home) {
 			response.Functions = append(response.Functions, homeEntry(&info.Caller, f))
 		}
 		for _, link := range homeLinks {
-			if api.Serves(route.Parse(link.Path).Family) { // metrics can be turned off
+			target := route.Parse(link.Path) // metrics can be turned off, and are not for every caller
+			if api.Serves(target.Family) && info.Caller.May(target.Action(http.MethodGet)) {
 				response.Links = append(response.Links, link)
 			}
 		}

@@ -35,10 +35,8 @@ func hashKey(
 		fingerprint = message.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
 	}
 	caller := m.GetCaller()
-	// Local processes share the loopback address, so each of them passes for a replica while any replica runs.
-	isConfined := caller.GetInNamespace() && !info.Caller.Addr.IsLoopback()
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, info.Caller.KeyHolder,
-		caller.GetNamespace(), isConfined, stored.GetPublisher().GetExternal()))
+		caller.GetNamespace(), caller.GetInNamespace(), stored.GetPublisher().GetExternal()))
 	return sum[:]
 }
 

@@ -63,8 +63,11 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 // if that makes a difference, because a subscriber's cold start must not delay the publishers that cause it.
 func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	functions := s.api.Functions
-	if info.Caller.MayGainPermissions() && functions.TrackPublisher(info.Caller.Addr, serve.ConnOpenedAt(r)) &&
-		dependsOnPublisher(functions, info) {
+	if !info.Caller.MayGainPermissions() {
+		return
+	}
+	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, serve.ConnOpenedAt(r))
+	if mayBeReplica && dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}
 }
@@ -208,7 +211,7 @@ func (s *Routes) publish(
 		if caller == nil {
 			return true
 		}
-		if caller.GetInNamespace() {
+		if caller.GetInNamespace() || caller.GetInternal() {
 			s.publishInline(w, r, info, caller, body)
 			return true
 		}

@@ -200,9 +200,10 @@ func (s *Routes) refuseManualDelivery(
 	}
 }
 
-// CheckPublic reports whether a stream is public, and refuses the request if not.
+// CheckPublic reports whether a stream is open to an external caller, and refuses the request if not. It is if it is
+// public, or the caller turns out to be a local function.
 func (s *Routes) CheckPublic(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string) bool {
-	return s.checkPublish(w, r, info, stream, &wire.StreamCaller{})
+	return s.api.FindLocalProcess(r, info) || s.checkPublish(w, r, info, stream, &wire.StreamCaller{})
 }
 
 // WriteReadError responds with a stream's error after a read from the queue has failed.

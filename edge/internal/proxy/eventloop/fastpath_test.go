@@ -106,7 +106,7 @@ func TestEachRequestOnConnectionIsAuthorizedSeparately(t *testing.T) {
 		if !slices.Equal(got, []string{"200 ok", "200 ok", "404", "200 ok", "404", "200 ok"}) {
 			t.Errorf("fast %v, an internal caller, another host name and a page: %q", useFastPath, got)
 		}
-		forwardedRequest := strings.Replace(privateRequest, "\r\n\r\n", "\r\nX-Forwarded-For: 127.0.0.4\r\n\r\n", 1)
+		forwardedRequest := strings.Replace(privateRequest, "\r\n\r\n", "\r\nX-Forwarded-For: 192.0.2.4\r\n\r\n", 1)
 		got = e.sendAllFrom(t, trustedProxy, privateRequest, forwardedRequest, privateRequest, forwardedRequest)
 		if !slices.Equal(got, []string{"404", "200 ok", "404", "200 ok"}) {
 			t.Errorf("fast %v, a proxy, and an internal caller behind it: %q", useFastPath, got)

@@ -253,11 +253,14 @@ func TestRepeatedRequestSeesFunctionTableChanges(t *testing.T) {
 	backend := startRecordingReplica(t)
 	private := function.Specification{DefaultVisibility: function.Private}
 	setCallerReplica := func(e *testEdge, state wire.ReplicaState) {
+		r := &wire.Replica{Name: "neighbor-0", Host: "127.0.0.2", Ports: []uint32{1}, State: state}
+		r.Identity = &wire.Identity{}
+		if state == wire.ReplicaState_REPLICA_STATE_READY {
+			r.Identity.Addresses = []*wire.OwnAddress{{Ip: r.GetHost()}}
+		}
 		e.Functions.Apply(&wire.FunctionRecord{
-			Name: "neighbor",
-			Replicas: []*wire.Replica{
-				{Name: "neighbor-0", Host: "127.0.0.2", Ports: []uint32{1}, State: state},
-			},
+			Name:     "neighbor",
+			Replicas: []*wire.Replica{r},
 		}, &function.Specification{DefaultTrust: function.Trusted})
 	}
 	for name, c := range map[string]struct {

@@ -1,14 +1,31 @@
 package validate
 
 import (
+	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 )
 
 // Cors is a CORS policy: the origins whose pages may read responses. The zero value allows none.
 type Cors struct {
-	allowAll bool
-	origins  []string
+	allowAll   bool
+	allowLocal bool // pages on localhost
+	origins    []string
+}
+
+// DefaultCors allows the pages that the visitor's own machine serves, such as a front end under development.
+func DefaultCors() Cors { return Cors{allowLocal: true} }
+
+// isLocalPage reports whether an origin or URL is on localhost, a subdomain of it, or a loopback address.
+func isLocalPage(address string) bool {
+	u, err := url.Parse(address)
+	if err != nil {
+		return false
+	}
+	host := strings.ToLower(u.Hostname())
+	addr, _ := netip.ParseAddr(host) // a name yields the zero address, which is not loopback
+	return addr.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
 }
 
 // NewCors parses "*", "none" or a comma-separated list of origins. Unlike SlimFaas for .NET, it trims spaces
@@ -28,12 +45,14 @@ func NewCors(allowedOrigins string) Cors {
 }
 
 // Allows reports whether pages of the origin may read responses.
-func (c Cors) Allows(origin string) bool { return c.allowAll || slices.Contains(c.origins, origin) }
+func (c Cors) Allows(origin string) bool {
+	return c.allowAll || slices.Contains(c.origins, origin) || (c.allowLocal && isLocalPage(origin))
+}
 
 // AllowsAtLeastOneOrigin reports whether the policy allows at least one origin.
-func (c Cors) AllowsAtLeastOneOrigin() bool { return c.allowAll || len(c.origins) > 0 }
+func (c Cors) AllowsAtLeastOneOrigin() bool { return c.allowAll || c.allowLocal || len(c.origins) > 0 }
 
-// Intersect returns the policy that allows the origins which both c and other allow.
+// Intersect returns the policy that allows the origins which both c and other allow. Neither may be DefaultCors.
 func (c Cors) Intersect(other Cors) Cors {
 	if c.allowAll {
 		return other
@@ -48,14 +67,21 @@ const exposedHeaders = "SlimFaas-Element-Id, Retry-After, Preference-Applied, Se
 
 // AddHeadersForCaches adds CORS headers to the response to a request without an Origin. That request does not
 // need them, but a browser or proxy may cache the response and reuse it for a cross-origin request that does
-// (Fetch standard, "CORS protocol and HTTP caches").
-func (c Cors) AddHeadersForCaches(header map[string][]string) {
+// (Fetch standard, "CORS protocol and HTTP caches"). DefaultCors marks only the responses to the pages that it allows,
+// so that all others stay as the application sends them.
+func (c Cors) AddHeadersForCaches(header, requestHeader map[string][]string) {
 	switch {
 	case c.allowAll:
 		header["Access-Control-Allow-Origin"] = wildcardOriginValue
-	case len(c.origins) > 0:
+	case len(c.origins) > 0, c.allowLocal && isFromOtherLocalPage(requestHeader):
 		header["Vary"] = append(header["Vary"], "Origin")
 	}
+}
+
+// isFromOtherLocalPage reports whether a page on localhost embeds a resource of another origin.
+func isFromOtherLocalPage(requestHeader map[string][]string) bool {
+	referer := firstValue(requestHeader, "Referer")
+	return referer != "" && firstValue(requestHeader, "Sec-Fetch-Site") != "same-origin" && isLocalPage(referer)
 }
 
 // wildcardOriginValue is shared by many responses, and must not be modified.
@@ -76,7 +102,7 @@ func (c Cors) ResponseHeaders(method string, header map[string][]string) (header
 	switch {
 	case c.allowAll:
 		headers = append(headers, Header{"Access-Control-Allow-Origin", "*"})
-	case slices.Contains(c.origins, origin):
+	case c.Allows(origin):
 		headers = append(headers, Header{"Access-Control-Allow-Origin", origin}, Header{"Vary", "Origin"})
 	case len(c.origins) > 0 && !isPreflight:
 		return []Header{{"Vary", "Origin"}}, false

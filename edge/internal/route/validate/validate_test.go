@@ -128,7 +128,7 @@ func TestAddHeadersForCaches(t *testing.T) {
 		if strings.HasPrefix(allow, "https") {
 			header["Vary"] = []string{"Accept"}
 		}
-		validate.NewCors(allow).AddHeadersForCaches(header)
+		validate.NewCors(allow).AddHeadersForCaches(header, nil)
 		if got := fmt.Sprint(header); got != want {
 			t.Errorf("%q: %s, want %s", allow, got, want)
 		}
