@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"slices"
-	"syscall"
 
 	"github.com/prometheus/procfs"
 )
@@ -17,9 +15,15 @@ func scan(ctx context.Context, groups []int) owners {
 	}
 	groupByFile := map[string]int{}
 	processes, _ := fs.AllProcs()
+	tree := processTree{}
 	for _, process := range processes {
-		group, err := syscall.Getpgid(process.PID)
-		if err != nil || !slices.Contains(groups, group) {
+		if stat, err := process.Stat(); err == nil {
+			tree[process.PID] = processLinks{parent: stat.PPID, group: stat.PGRP}
+		}
+	}
+	for _, process := range processes {
+		group := tree.groupOf(process.PID, groups)
+		if group == 0 {
 			continue
 		}
 		files, _ := process.FileDescriptorTargets() // the process may have exited

@@ -37,6 +37,27 @@ func (c Conn) normalized() Conn {
 // owners maps connections to their process groups. The group is 0 if it was not asked for.
 type owners map[Conn]int
 
+type processLinks struct{ parent, group int }
+
+// processTree is indexed by process ID.
+type processTree map[int]processLinks
+
+// groupOf returns which of groups holds a process or its nearest ancestor, or 0. Programs such as timeout give their
+// child a group of its own.
+func (t processTree) groupOf(pid int, groups []int) int {
+	for range len(t) { // reused IDs could form a loop
+		links, exists := t[pid]
+		if !exists {
+			break
+		}
+		if slices.Contains(groups, links.group) {
+			return links.group
+		}
+		pid = links.parent
+	}
+	return 0
+}
+
 // A Finder looks for connections among some process groups. A scan reads tables of the whole system, so one runs at a
 // time, and serves all lookups that have waited for it.
 type Finder struct {
@@ -55,7 +76,7 @@ func NewFinder(listGroups func(context.Context) ([]int, error)) *Finder {
 	return &Finder{listGroups: listGroups, scan: scan, lock: make(chan struct{}, 1)}
 }
 
-// Find returns which of the process groups has opened c, or 0.
+// Find returns which of the process groups, with its descendants, has opened c, or 0.
 func (f *Finder) Find(ctx context.Context, c Conn) (group int, err error) {
 	c = c.normalized()
 	found, err := f.currentOwners(ctx)
@@ -100,25 +121,38 @@ func scanWithLsof(ctx context.Context, groups []int) owners {
 	ctx, cancel := context.WithTimeout(ctx, lsofTimeout)
 	defer cancel()
 	// With -b, lsof avoids the calls that block on a stalled mount, and -w silences its warnings about that.
-	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-Fgn", "-iTCP").Output() // fails if nothing matches
+	// The directory of each process is selected too, so that ancestors without a connection are listed.
+	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-FgRn", "-iTCP", "-dcwd").Output() // fails if none match
 	return parseLsof(string(out), groups)
 }
 
 func parseLsof(out string, groups []int) owners {
-	found := owners{}
-	group := 0
-	for line := range strings.FieldsSeq(out) {
-		if text, ok := strings.CutPrefix(line, "g"); ok {
-			if group, _ = strconv.Atoi(text); !slices.Contains(groups, group) {
-				group = 0
+	tree, holders := processTree{}, map[Conn][]int{}
+	pid := 0
+	for line := range strings.Lines(out) {
+		text := strings.TrimSpace(line[1:])
+		number, _ := strconv.Atoi(text)
+		switch line[0] {
+		case 'p':
+			pid = number
+		case 'g':
+			tree[pid] = processLinks{parent: tree[pid].parent, group: number}
+		case 'R':
+			tree[pid] = processLinks{parent: number, group: tree[pid].group}
+		case 'n':
+			localText, peerText, _ := strings.Cut(text, "->")
+			local, localErr := netip.ParseAddrPort(localText)
+			peer, peerErr := netip.ParseAddrPort(peerText)
+			if localErr == nil && peerErr == nil {
+				c := Conn{Client: local, Server: peer}.normalized()
+				holders[c] = append(holders[c], pid)
 			}
 		}
-		localText, peerText, _ := strings.Cut(line[1:], "->")
-		local, localErr := netip.ParseAddrPort(localText)
-		peer, peerErr := netip.ParseAddrPort(peerText)
-		if localErr == nil && peerErr == nil {
-			c := Conn{Client: local, Server: peer}.normalized()
-			found[c] = max(found[c], group)
+	}
+	found := owners{}
+	for c, pids := range holders {
+		for _, pid := range pids {
+			found[c] = max(found[c], tree.groupOf(pid, groups))
 		}
 	}
 	return found

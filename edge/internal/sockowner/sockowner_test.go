@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"os/exec"
 	"sync"
 	"syscall"
 	"testing"
@@ -48,6 +49,37 @@ func TestFindsGroupByBothEnds(t *testing.T) {
 		if got, err := c.finder.Find(t.Context(), c.conn); got != c.want || err != nil {
 			t.Errorf("%s: Find() = %d, %v, want %d", name, got, err, c.want)
 		}
+	}
+}
+
+func TestFindsChildWithOwnGroup(t *testing.T) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	client, err := net.DialTCP("tcp", nil, listener.Addr().(*net.TCPAddr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	opened := connBetween(client.LocalAddr().String(), client.RemoteAddr().String())
+	socket, err := client.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	child := exec.CommandContext(t.Context(), "cat")
+	child.Stdin = socket
+	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := errors.Join(child.Start(), socket.Close(), client.Close()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = child.Wait() }) // the test's context has killed it
+	own := syscall.Getpgrp()
+	if got, err := finderOf(own).Find(t.Context(), opened); got != own || err != nil {
+		t.Errorf("Find() = %d, %v, want %d", got, err, own)
+	}
+	if _, err := exec.LookPath("lsof"); err == nil && scanWithLsof(t.Context(), []int{own})[opened] != own {
+		t.Error("lsof does not find the child's connection")
 	}
 }
 
@@ -93,8 +125,12 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 }
 
 func TestParseLsof(t *testing.T) {
-	got := parseLsof("p8\ng7\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\np9\ng9\nf3\nn[::1]:5->[::1]:7\n", []int{7})
-	want := owners{connBetween("[::1]:5", "[::1]:6"): 7, connBetween("[::1]:5", "[::1]:7"): 0}
+	got := parseLsof("p6\ng6\nR8\nf3\nn[::1]:5->[::1]:8\n"+ // a child of 8
+		"p8\ng7\nR1\nfcwd\nn/a g6\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\n"+
+		"p9\ng9\nR9\nf3\nn[::1]:5->[::1]:7\n", []int{7})
+	want := owners{
+		connBetween("[::1]:5", "[::1]:6"): 7, connBetween("[::1]:5", "[::1]:7"): 0, connBetween("[::1]:5", "[::1]:8"): 7,
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("parseLsof() = %v, want %v", got, want)
 	}
