@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
-	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/streams"
@@ -67,9 +66,8 @@ func (w *responseWriter) directionsFor(p problem.Problem) string {
 	if w.info == nil {
 		return ""
 	}
-	isRefusedWorker := p.Status == http.StatusUnauthorized && w.info.Family == route.Worker
 	address := w.info.internalURL()
-	if address == "" || (p.Status != http.StatusNotFound && !isRefusedWorker) {
+	if address == "" || (p.Status != http.StatusNotFound && p.Status != http.StatusUnauthorized) {
 		return ""
 	}
 	return "This port serves only what is public. On this machine, " + address + " serves the rest."
@@ -146,8 +144,10 @@ func decodeErrorBody(status int, body []byte) (p problem.Problem, ok bool) {
 		return p, false
 	}
 	p = problem.Problem{Status: status, Title: http.StatusText(status)}
-	ok = json.Unmarshal(body, &p) == nil || json.Unmarshal(body, &p.Detail) == nil
-	return p, ok
+	if json.Unmarshal(body, &p) == nil {
+		return p, json.Unmarshal(body, &p.Extra) == nil // keeps the fields that a Problem does not name
+	}
+	return p, json.Unmarshal(body, &p.Detail) == nil
 }
 
 // OmitStreamFields is for a response whose error already has the fields of stream errors.

@@ -66,6 +66,9 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	if !info.Caller.MayGainPermissions() {
 		return
 	}
+	if r.Header[message.HeaderIdempotencyKey] != nil { // internal and external publishers have separate keys
+		s.api.FindLocalProcess(r, info)
+	}
 	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, serve.ConnOpenedAt(r))
 	if mayBeReplica && dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)

@@ -1,7 +1,6 @@
 // Commands and URLs to copy.
 
 import { Component, html } from "./preact-htm.js";
-import { addressOf } from "./links.js";
 
 const copiedNoticeMs = 2000; // how long a button shows "Copied"
 
@@ -38,7 +37,7 @@ export function Commands({ name, system, noCalls }) {
   const arg = system.AmbiguousNames?.split(" ").includes(name) ? `${name}.slimfaas` : name;
   const commands = [
     ...(noCalls ? [] : [`slimfaas call ${arg} /`, `slimfaas call ${arg} / --async`]), `slimfaas logs ${arg} -f`,
-    `slimfaas explain ${arg}`, !noCalls && system.Port && `curl -i ${addressOf(name, "", system)}`,
+    `slimfaas explain ${arg}`, !noCalls && system.Port && `curl -i ${location.origin}/function/${name}/`,
   ];
   return html`
     <div class="commands">
