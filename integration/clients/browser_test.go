@@ -22,8 +22,8 @@ var crossOriginPage string
 //go:embed testdata/own.html
 var sameOriginPage string
 
-// testBrowser checks two things in Chromium: a page of another origin can call functions with credentials,
-// and an application's own page can open a WebSocket.
+// testBrowser checks in Chromium that another website reads only what an application allows it, that a page on
+// localhost reads the rest too, and that an application's own page can open a WebSocket.
 func testBrowser(t *testing.T, fx *fixture) {
 	binary, err := exec.LookPath("chromium")
 	if err != nil {
@@ -46,10 +46,11 @@ func testBrowser(t *testing.T, fx *fixture) {
 	_, pagePort, _ := strings.Cut(pageServer.Listener.Addr().String(), ":")
 	pageURL := "http://page.example.org:" + pagePort + "/?" + url.Values{
 		"report": {"http://page.example.org:" + pagePort + "/report"},
-		"app": {"http://app.example.com:" + edgePort + "/function/app", "http://app.example.com:" + edgePort,
+		"app": {"http://edge.example.com:" + edgePort + "/function/app", "http://app.example.com:" + edgePort,
 			"http://app.example.com:" + appPort},
 		"keyed": {"http://" + fx.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
 		"async": {"http://" + fx.edgeAddress + "/async-function/app/from-a-page"},
+		"then":  {"localhost"},
 		"own":   {"http://app.example.com:" + edgePort + "/page", "http://app.example.com:" + appPort + "/page"},
 	}.Encode()
 
@@ -78,12 +79,14 @@ func testBrowser(t *testing.T, fx *fixture) {
 			t.Logf("%.3000s", output.String())
 		}
 	}()
-	const corsReportPrefix = "with credentials and a preflight: 200 17 for http://page.example.org:"
+	allowedByApp := func(pageHost string) string {
+		return strings.Repeat("with credentials and a preflight: 200 17 for http://"+pageHost+":"+pagePort+"\n", 3)
+	}
+	const blocked = ": TypeError: Failed to fetch"
 	for i, want := range []string{
-		strings.Join([]string{
-			corsReportPrefix + pagePort, corsReportPrefix + pagePort, corsReportPrefix + pagePort,
-			"an app without CORS: 200 there", "with a key: 200 there", "a call for later: 202 36",
-		}, "\n"),
+		allowedByApp("page.example.org") +
+			"an app without CORS" + blocked + "\nwith a key" + blocked + "\na call for later" + blocked,
+		allowedByApp("localhost") + "an app without CORS: 200 there\nwith a key: 200 there\na call for later: 202 36",
 		"its own page: hello", "its own page: hello",
 	} {
 		select {

@@ -23,9 +23,10 @@ const maxBodyBytes = 30 << 20
 
 // functionAnnotations maps the name of each deployed function to its annotations, without the "SlimFaas/"
 // prefix. The function "based" is an application with a base path: it receives paths that still start with
-// /function/based.
+// /function/based. The function "site" is the application of "app" under a host name.
 var functionAnnotations = map[string]map[string]string{
-	"app":      {"Host": "app.example.com", "SubscribeEvents": "Public:odd"},
+	"app":      {"SubscribeEvents": "Public:odd"},
+	"site":     {"Host": "app.example.com"},
 	"preserve": {"PreserveHost": "true"},
 	"based":    {"KeepPrefix": "true", "PathsStartWithVisibility": "Private:/admin", "SubscribeEvents": "Public:based"},
 	"fixed":    {"FixPaths": "true"},
@@ -53,7 +54,11 @@ func newFixture(t *testing.T) *fixture {
 	fx := &fixture{apps: map[string]*testApp{}}
 	var manifest strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(functionAnnotations)) {
-		fx.apps[name] = startApp(t, name)
+		if name == "site" {
+			fx.apps[name] = fx.apps["app"]
+		} else {
+			fx.apps[name] = startApp(t, name)
+		}
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n"+
 			"      SlimFaas/Function: \"true\"\n", name, fx.apps[name].address)
 		for key, value := range functionAnnotations[name] {

@@ -334,8 +334,10 @@ var hostAndPathCases = []requestCase{
 const preflightHeaders = "\nOrigin: https://page.example.org\nAccess-Control-Request-Method: PUT\n" +
 	"Access-Control-Request-Headers: x-mine"
 
-// corsCases check that the edge leaves CORS to a function that handles it, and handles it for one that does
-// not.
+const localPage = "http://localhost:5173"
+
+// corsCases check that the edge leaves CORS to a function that handles it. For one that does not, it admits pages on
+// localhost.
 var corsCases = []requestCase{
 	{name: "a preflight", rawRequest: "OPTIONS /cors" + preflightHeaders, want: wantAppPreflight},
 	{
@@ -349,8 +351,8 @@ var corsCases = []requestCase{
 	},
 	{
 		name: "cross-origin request needs the API key", function: "keyed", callerLocation: "outside",
-		rawRequest:  "PUT /cors\nOrigin: https://page.example.org",
-		wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: *"},
+		rawRequest:  "PUT /cors\nOrigin: " + localPage,
+		wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: " + localPage},
 	},
 	{name: "cross-origin request keeps the app's CORS headers",
 		rawRequest: "PUT /cors\nOrigin: https://page.example.org", want: []string{
@@ -358,16 +360,27 @@ var corsCases = []requestCase{
 			"< Access-Control-Expose-Headers: X-Total", "< X-Total: 17",
 		}},
 	{
-		name: "a call of an app that knows nothing of CORS", rawRequest: "GET /there\nOrigin: https://page.example.org",
-		want: []string{"< 200"}, wantProxied: []string{"< Access-Control-Allow-Origin: *"},
+		name: "a call of an app that knows nothing of CORS", rawRequest: "GET /there\nOrigin: " + localPage,
+		want: []string{"< 200"}, wantProxied: []string{"< Access-Control-Allow-Origin: " + localPage},
 	},
 	{
-		name: "a preflight of an app that knows nothing of CORS", rawRequest: "OPTIONS /there" + preflightHeaders,
-		wantProxied: []string{"< 204", "< Access-Control-Allow-Origin: *", "< Access-Control-Allow-Methods: *"},
+		name:       "a preflight of an app that knows nothing of CORS",
+		rawRequest: "OPTIONS /there\nAccess-Control-Request-Method: PUT\nOrigin: " + localPage,
+		wantProxied: []string{
+			"< 204", "< Access-Control-Allow-Origin: " + localPage, "< Access-Control-Allow-Methods: *",
+		},
+	},
+	{
+		name: "another website reads nothing", rawRequest: "GET /there\nOrigin: https://page.example.org",
+		want: []string{"< 200", "no < Access-Control-"},
+	},
+	{
+		name: "another website's preflight allows nothing", rawRequest: "OPTIONS /there" + preflightHeaders,
+		want: []string{"no < Access-Control-"},
 	},
 	{name: "cross-origin async call exposes its response headers", routing: edgeRoute,
-		rawRequest: "POST /async-function/app/x\nOrigin: https://page.example.org", body: "hello", wantProxied: []string{
-			"< 202", "< Access-Control-Allow-Origin: *",
+		rawRequest: "POST /async-function/app/x\nOrigin: " + localPage, body: "hello", wantProxied: []string{
+			"< 202", "< Access-Control-Allow-Origin: " + localPage,
 			"< Access-Control-Expose-Headers: *SlimFaas-Element-Id*Retry-After*Preference-Applied*Server-Timing*",
 		}},
 }

@@ -89,7 +89,10 @@ func (s *stack) tryComposeWithEnv(env []string, args ...string) (string, error) 
 
 // composeEnv returns the variables that docker-compose.yaml needs for this installation.
 func (s *stack) composeEnv() []string {
-	return []string{"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032"}
+	return []string{
+		"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032",
+		"COMPOSE_FILE=docker-compose.yaml:integration/compose/testdata/public-data.yaml",
+	}
 }
 
 // up is like `make up EDGES=2` but uses the existing images.

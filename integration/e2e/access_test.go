@@ -114,7 +114,10 @@ func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{
 		Queues:    1,
 		Functions: rec.FunctionsYAML(slices.Concat(accessFunctions, apiKeyFunctions)...),
-		Env:       []string{"EDGE_TRUSTED_PROXIES=" + externalIP + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t)},
+		Env: []string{
+			"EDGE_TRUSTED_PROXIES=" + externalIP + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t),
+			cluster.TrustLoopback + ",10.9.0.0/16",
+		},
 	})
 	t.Run("API keys", func(t *testing.T) { testAPIKeys(t, c.With(t), rec, externalIP) })
 	harness.WaitForReadyReplicas(c, "closed", 1)
@@ -124,13 +127,14 @@ func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 		forwardedFor string
 		want         int
 	}{
-		{"127.0.0.2", 200},                // an internal caller behind the proxy
-		{"203.0.113.9", 404},              // an external caller behind the proxy
-		{"127.0.0.2, 203.0.113.9", 404},   // an external caller that forges an internal address
-		{"203.0.113.9, 127.0.0.2", 200},   // the last address that is not a proxy decides
-		{"garbage", 404},                  // not an address
-		{"127.0.0.2, " + externalIP, 200}, // through two proxies
-		{"127.0.0.22 , not an address", 404},
+		{"10.9.0.2", 200},                // an internal caller behind the proxy
+		{"203.0.113.9", 404},             // an external caller behind the proxy
+		{"127.0.0.2", 404},               // the loopback of the proxy's machine
+		{"10.9.0.2, 203.0.113.9", 404},   // an external caller that forges an internal address
+		{"203.0.113.9, 10.9.0.2", 200},   // the last address that is not a proxy decides
+		{"garbage", 404},                 // not an address
+		{"10.9.0.2, " + externalIP, 200}, // through two proxies
+		{"10.9.0.22 , not an address", 404},
 	} {
 		if got := sendRawRequest(t, proxyAddr, "GET", "/function/closed/x",
 			"X-Forwarded-For: "+tc.forwardedFor); got != tc.want {

@@ -341,8 +341,8 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 
 func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
 	data.Expect("POST sets/secret", "x", 200, harness.AnyBody)
-	notFoundResponse := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody)
 	for _, externalHeader := range []string{"X-Forwarded-For: 203.0.113.9", "Sec-Fetch-Site: cross-site"} {
+		notFoundResponse := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody, externalHeader)
 		for _, request := range []string{"GET sets/secret", "DELETE sets/secret", "POST hashsets", "GET files/a%20b"} {
 			data.Expect(request, "", 404, notFoundResponse.Body, externalHeader)
 		}

@@ -53,7 +53,8 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 		expectLastRequest("/metrics", "/")
 		expectGetStatus("app.example.com", "/function/other/x", 200)
 		expectLastRequest("/function/other/x", "/")
-		expectGetStatus("www.example.com", "/function/hosted/y", 200)
+		expectGetStatus("www.example.com", "/function/hosted/y", 404)
+		expectGetStatus("localhost", "/function/hosted/y", 200)
 		expectLastRequest("/y", "/function/hosted")
 		expectGetStatus("www.example.com", "/any", 404)
 		if externalIP := cluster.ExternalAddress(t); externalIP != "" { // needs a non-loopback address

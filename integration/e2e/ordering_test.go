@@ -108,7 +108,7 @@ func testOrderingKeyHeaders(t *testing.T, operator harness.HostClient) {
 		}
 		for _, size := range []int{1, wire.MaxFrame + 1, 2 << 20} {
 			status, header, body, err := operator.Cluster.Send(0, http.MethodPost, path,
-				http.Header{wire.HeaderOrderingKey: {longest}, "Origin": {"https://app.example"}}, make([]byte, size))
+				http.Header{wire.HeaderOrderingKey: {longest}, "Origin": {"http://localhost:5173"}}, make([]byte, size))
 			harness.Must(t, harness.CheckStatus(status, 202, body, err))
 			if header.Get(wire.HeaderOrderingKey) != longest ||
 				!strings.Contains(header.Get("Access-Control-Expose-Headers"), wire.HeaderOrderingKey) {

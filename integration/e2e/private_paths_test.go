@@ -23,24 +23,28 @@ import (
 type way struct{ address, host, prefix, protocol string }
 
 // Whatever route, entrance and spelling an external caller uses, a function never receives a request for an explicitly
-// private path. shop is public, and vault is private apart from /open and its subscriptions.
+// private path. shop is public, and vault is private apart from /open and its subscriptions. The functions named
+// hosted-… are their twins with a host name.
 func TestChaosPrivatePathsStayPrivate(t *testing.T) {
 	parallelAfterSharedCluster(t)
 	chaos := harness.NewChaos(t)
 	records := harness.NewRecords(t)
-	names := []string{"shop", "vault"}
+	names := []string{"shop", "vault", "hosted-shop", "hosted-vault"}
 	firstPort := cluster.ReservePortRange(t, len(names))
 	var functions []harness.Function
 	for i, name := range names {
 		functions = append(functions, harness.Function{
 			Name: name,
 			Annotations: map[string]string{
-				"DefaultVisibility": []string{"Public", "Private"}[i], "ReplicasMin": "1",
+				"DefaultVisibility": []string{"Public", "Private"}[i%2], "ReplicasMin": "1",
 				"PathsStartWithVisibility": "Private:/admin,Private:/open/secret/,Public:/open", "AsyncPaths": "/open/hook",
 				"SubscribeEvents": "Public:news", "SubscribeStream": "Public:orders",
-				"Host": name + ".example.com", "Listen": strconv.Itoa(firstPort + i),
+				"Listen": strconv.Itoa(firstPort + i),
 			},
 		})
+		if strings.HasPrefix(name, "hosted-") {
+			functions[i].Annotations["Host"] = name + ".example.com"
+		}
 	}
 	c := cluster.Start(t, cluster.Options{
 		Functions: records.FunctionsYAML(functions...),
@@ -106,8 +110,11 @@ func waysTo(c *cluster.Cluster, names []string, firstPort int) (ways []way) {
 	}
 	prefixes := []string{"/publish-event/news", "/Publish-Event/%6Eews", "/publish-stream/orders"}
 	for i, name := range names {
-		prefixes = append(prefixes, "/function/"+name, "/async-function/"+name)
-		add(public, name+".example.com", "")
+		if strings.HasPrefix(name, "hosted-") {
+			add(public, name+".example.com", "")
+		} else {
+			prefixes = append(prefixes, "/function/"+name, "/async-function/"+name)
+		}
 		add(fmt.Sprint("127.0.0.1:", firstPort+i), edgeHost, "")
 	}
 	for _, prefix := range prefixes {

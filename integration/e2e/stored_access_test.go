@@ -25,6 +25,7 @@ func TestStoredAccessAcrossRestart(t *testing.T) {
 					Name: "shop",
 					Annotations: map[string]string{
 						"Host": shopHost, "PathsStartWithVisibility": shopRules, "SubscribeStream": "orders",
+						"AsyncPaths": "/new,/reports",
 					},
 				},
 				harness.Function{
@@ -39,8 +40,8 @@ func TestStoredAccessAcrossRestart(t *testing.T) {
 	on := func(host string) harness.HostClient { return harness.HostClient{T: t, Cluster: c, Host: host} }
 	const internal, external = "localhost", "faas.example"
 	finishCall := func(host, path string) string {
-		call := "/async-calls/" + on(host).Expect(202, "POST /async-function/"+path, "SlimFaas-Keep-Result: 1h")
-		on(host).Await(200, "GET "+call, "Succeeded")
+		call := "/async-calls/" + on(host).Expect(202, "POST "+path, "SlimFaas-Keep-Result: 1h")
+		on(internal).Await(200, "GET "+call, "Succeeded")
 		return call
 	}
 
@@ -56,9 +57,11 @@ func TestStoredAccessAcrossRestart(t *testing.T) {
 	on(external).Expect(202, "POST /publish-stream/orders/reports?outside")
 	on(internal).Expect(202, "POST /publish-stream/orders/admin?inside")
 	statusByCall := map[string]int{
-		finishCall(external, "hooks/webhooks"): 200, finishCall(external, "shop/new"): 200,
-		finishCall(internal, "hooks/other"): 404, finishCall(internal, "shop/admin"): 404,
-		finishCall(external, "shop/reports"): 404, // becomes private below
+		finishCall(external, "/async-function/hooks/webhooks"): 200,
+		finishCall("old.example", "/new"):                      200,
+		finishCall(internal, "/async-function/hooks/other"):    404,
+		finishCall(internal, "/async-function/shop/admin"):     404,
+		finishCall("old.example", "/reports"):                  404, // becomes private below
 	}
 	privateID := on(internal).Expect(202, "POST /async-function/shop/admin", "SlimFaas-Delay: 1h")
 	publicID := on(external).Expect(202, "POST /async-function/hooks/webhooks", "SlimFaas-Delay: 1h")

@@ -75,9 +75,8 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 			Annotations: map[string]string{"ReplicasMin": "1"},
 		}),
 		Env: []string{"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
-		// In a local cluster, functions and operators share the loopback address. With EDGE_INTERNAL_CIDRS
-		// unset, the public listener treats a caller from that address as a function, not as an operator.
-		Prelude: map[string]string{"edge": "unset EDGE_INTERNAL_CIDRS"},
+
+		LoopbackIsExternal: true,
 	})
 	placeholdersToIDs, idsToPlaceholders := storeCalls(t, c)
 	volatileValuePattern := regexp.MustCompile(`"\d{4}-\d\d-\d\dT[\d:.]{12}Z"|"Size":\d+`)
@@ -109,7 +108,7 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		{"the holder of a key", "internal", http.Header{
 			"X-Forwarded-For": {"192.0.2.1"}, "Slimfaas-Api-Key": {"the-key-of-a-partner"},
 		}},
-		{"a function", "public", http.Header{}},
+		{"a function", "stack", http.Header{}},
 		{"a page of another site", "internal", http.Header{
 			"Origin": {"https://example.com"}, "Sec-Fetch-Site": {"cross-site"},
 		}},

@@ -49,6 +49,7 @@ func streamRequests(stream, messageID string) (publish, read, change []string) {
 
 func testStreamAccess(s streamClient) {
 	notFound := s.on(plainEdge, asExternal).expect(404, "POST /publish-stream/nothing").Body
+	notFoundOnLoopback := s.on(operatorEdge, "Sec-Fetch-Site: cross-site").expect(404, "POST /publish-stream/nothing").Body
 	s.expect(404, "GET /data/streams/nothing/metadata") // an external caller creates no private stream
 	messages := map[string]string{"orders": s.publish("/data/streams/orders"), "audit": s.publish("/data/streams/audit")}
 	for _, c := range []struct {
@@ -77,7 +78,8 @@ func testStreamAccess(s streamClient) {
 				if status == 0 {
 					continue
 				}
-				if got := c.caller.expect(status, request); status == http.StatusNotFound && got.Body != notFound {
+				got := c.caller.expect(status, request)
+				if status == http.StatusNotFound && got.Body != notFound && got.Body != notFoundOnLoopback {
 					s.t.Errorf("%s reveals that the stream exists: %s", request, got.Body)
 				}
 			}

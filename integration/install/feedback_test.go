@@ -37,14 +37,14 @@ func TestDeveloperSeesErrorsAndUsableAddresses(t *testing.T) {
 			harness.Must(t, err)
 			return string(body)
 		}
-		var body string
-		waitUntil(waitTimeout, func() bool {
-			body = browse("none")
-			return strings.Contains(body, "SyntaxError")
-		})
-		wantSubstrings(t, body, title, "SyntaxError: &lt;b&gt;")
-		if body := browse("cross-site"); strings.Contains(body, "SyntaxError") {
-			t.Errorf("another web site got the output of %s:\n%s", name, body)
+		wantSubstrings(t, browse("none"), title, `href="`+up.dashboardURL()+"/#f="+name)
+		if !waitUntil(waitTimeout, func() bool { return strings.Contains(up.runCLI("logs", name), "SyntaxError") }) {
+			t.Fatalf("%s printed no error", name)
+		}
+		for _, site := range []string{"none", "cross-site"} {
+			if body := browse(site); strings.Contains(body, "SyntaxError") {
+				t.Errorf("the public port quotes the output of %s:\n%s", name, body)
+			}
 		}
 	}
 	up.awaitOutput("edits to held, page as you save, use `slimfaas up --watch`")

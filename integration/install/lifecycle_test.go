@@ -136,8 +136,8 @@ jobs:
 	up.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
 	runID, _, _ := strings.Cut(up.runCLI("run", "report"), "\n")
 	up.awaitEvent("stubborn.sh started", 3)
-	edgeURL := strings.Replace(up.URL, "shop.localhost", "127.0.0.1", 1)
-	cancelRequest, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, edgeURL+"/job/report/"+runID, nil)
+	runURL := up.dashboardURL() + "/job/report/" + runID
+	cancelRequest, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, runURL, nil)
 	response, err := Client.Do(cancelRequest)
 	if err != nil || response.StatusCode >= 300 {
 		t.Fatalf("cancelling the run: %v, %v", response, err)
@@ -273,4 +273,10 @@ func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 	stopUpInSharedStack(t, startAndExpectName(machineWithNameFlag, newDir, "shop", ""), syscall.SIGINT)
 	stopUpInSharedStack(t, startAndExpectName(m, oldDir, "shop-2", regexp.QuoteMeta(newDir)+".*--name shop"),
 		syscall.SIGINT)
+}
+
+// dashboardURL returns the address of the second port, as `up` prints it.
+func (u *Up) dashboardURL() string {
+	u.t.Helper()
+	return u.awaitOutput(`dashboard: (http://[^/\s]+)`)[1]
 }

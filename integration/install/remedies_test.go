@@ -245,7 +245,8 @@ func TestSuggestedCommandsWorkInEveryDirectory(t *testing.T) {
 		problem{"A schedule of job", "logs nightly@"},
 		problem{"A schedule of cron", "explain cron@"})...)
 	commands = append(commands, a.collect(first, "ls")...)
-	report, _ := first.machine.withEnv("SLIMFAAS_URL="+first.URL).Command(t.Context(), "/", "edge", "doctor").Output()
+	operator := first.machine.withEnv("SLIMFAAS_URL=" + first.dashboardURL())
+	report, _ := operator.Command(t.Context(), "/", "edge", "doctor").Output()
 	if text := string(report); !strings.Contains(text, "Run `edge logs crash-2`") || strings.Contains(text, "`slimfaas ") {
 		t.Errorf("the edge's doctor does not suggest its own commands:\n%s", report)
 	}

@@ -79,7 +79,7 @@ func TestWorkersNeverGetStoredCallsOfAWorkload(t *testing.T) {
 	startApp := func(t *testing.T, dir string) *Up { return m.Up(t, dir, "node", "app.js") }
 	// This application keeps SlimFaas running while the subtests start and stop theirs.
 	stackKeeper := startApp(t, writeApp(t, "keeper", map[string]string{"app.js": rejectingApp}))
-	url := strings.Replace(stackKeeper.URL, "keeper.localhost", "127.0.0.1", 1)
+	url := stackKeeper.dashboardURL()
 	// Each case is named for the state of the name's worker when the workload starts: there never was one, it
 	// has disconnected, or it is still connected.
 	for _, name := range []string{"unused", "departed", "connected"} {

@@ -125,7 +125,7 @@ func TestDemoCommandsShowWhatTheySay(t *testing.T) {
 	waitFor(printed[2][2]+` | grep -o '"fn-fibonacci3-.","Status":204' | wc -l`, "2")
 
 	// The 404 is a refusal: an internal caller gets a response.
-	waitFor("curl http://127.0.0.1:30021/function/fibonacci4/hello/world", "Hello world")
+	waitFor("curl http://127.0.0.1:30031/function/fibonacci4/hello/world", "Hello world")
 
 	stopDemo(t, s, "-INT -- -$demo") // Ctrl-C
 }

@@ -58,7 +58,8 @@ func testHostName(t *testing.T, s stack) {
 func testPrivateFunction(t *testing.T, s stack) {
 	s.expect(t, http.StatusOK, "GET /function/private/", "")
 	external := s.host(t, "edge.example")
-	external.Expect(http.StatusOK, "GET /function/web/")
+	external.Expect(http.StatusOK, "GET /status-functions")
+	external.Expect(http.StatusNotFound, "GET /function/web/") // it has a host name
 	external.Expect(http.StatusNotFound, "GET /function/private/")
 }
 

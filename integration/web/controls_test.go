@@ -77,7 +77,7 @@ func testLogsInManyTabs(t *testing.T, c *cluster.Cluster, b browser) {
 	tabs[0].waitFor("the first tab says why it has stopped", jsPageContains("3 other tabs are following logs"))
 }
 
-// testLinksUsePublicPort checks that the link and the sample commands use the public port and can be copied.
+// testLinksUsePublicPort checks that the link uses the public port, and that it and the sample commands can be copied.
 func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
 	page.waitFor("there is a link", "document.querySelector('.controls a') !== null")
@@ -92,7 +92,8 @@ func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 		t.Errorf("the link leads to %s, want the function's host name", link)
 	}
 	page.waitFor("the row has the same link", jsRow("handled")+".querySelector('.url a').href === "+jsString(link))
-	for _, text := range []string{link, "slimfaas call handled /", "curl -i " + c.URL(0) + "/function/handled/"} {
+	curl := "curl -i " + dashboardURL(c, 0) + "/function/handled/"
+	for _, text := range []string{link, "slimfaas call handled /", curl} {
 		page.focusElement(fmt.Sprintf("[aria-label=%q]", "Copy "+text))
 		page.pressKeys(kb.Enter)
 		page.waitFor("the button says that it has copied", jsFocusedText("Copied"))

@@ -47,6 +47,7 @@ func TestPlanetSaverWakesFunctionsCrossOrigin(t *testing.T) {
 	defer site.Close()
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1,
+		Env:    []string{"SlimFaas__CorsAllowOrigin=*"},
 		Functions: fmt.Sprintf(`
   open: {command: [%[1]q], annotations: {SlimFaas/Function: "true"}, environment: {START_DELAY_MS: "1500"}}
   closed: {command: [%[1]q], annotations: {SlimFaas/Function: "true", SlimFaas/DefaultVisibility: Private}}

@@ -90,7 +90,7 @@ func (e *Edge) diagnoseFunctionNotFound(ctx context.Context, name string) error 
 // operator.
 func (e *Edge) operatorOnlyError() error {
 	return fmt.Errorf("%s makes this available to operators only: set SLIMFAAS_URL to the internal port (5001), "+
-		"or run the command in the edge's container, as in `docker exec NAME /edge ls`", e.url)
+		"which is 30031 on a laptop, or run the command in the edge's container, as in `docker exec NAME /edge ls`", e.url)
 }
 
 // completeFunctionNames provides shell completion for a function name.

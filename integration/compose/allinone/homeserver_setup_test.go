@@ -227,7 +227,7 @@ func (h *homeServer) newNote(s *site) string {
 // enqueue has an async call to function add a note for s.
 func (h *homeServer) enqueue(s *site, function string, delaySeconds int) {
 	h.t.Helper()
-	_, _, err := h.post(publicURL+"/async-function/"+function+"/?note="+h.newNote(s),
+	_, _, err := h.post(dashboardURL+"/async-function/"+function+"/?note="+h.newNote(s),
 		http.Header{"Slimfaas-Delay": {fmt.Sprint(delaySeconds)}})
 	h.must(err)
 }
@@ -282,11 +282,11 @@ func (h *homeServer) verify() {
 	}
 }
 
-// expectName checks that a function name leads to s.
+// expectName checks that a function name leads to s. It calls as an operator, because s has a host name.
 func (h *homeServer) expectName(function string, s *site) {
 	h.t.Helper()
 	eventually(h.t, function+" responds", func() error {
-		_, header, err := h.post(publicURL+"/function/"+function+"/", http.Header{})
+		_, header, err := h.post(dashboardURL+"/function/"+function+"/", http.Header{})
 		if err == nil && header.Get("Site") != s.name {
 			h.t.Fatalf("%s leads to %s, want %s", function, header.Get("Site"), s.name)
 		}

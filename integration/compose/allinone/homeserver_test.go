@@ -211,7 +211,7 @@ func TestShortNameChangesHands(t *testing.T) {
 	h.expectOutput("names release ap", "nothing to release")
 
 	h.enqueue(wiki, "app", 600)
-	_, _, err := h.post(publicURL+"/async-function/app/reject", http.Header{})
+	_, _, err := h.post(dashboardURL+"/async-function/app/reject", http.Header{})
 	h.must(err)
 	h.expectOutput("dead-letters ls app", "/reject")
 	h.down(wiki)

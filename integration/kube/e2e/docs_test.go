@@ -324,7 +324,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 			}
 		}
 		if strings.Contains(string(out), "EDGE_WORKERS_OPEN") || strings.Contains(string(out), "Data__DefaultVisibility") {
-			t.Errorf("the overlay of %s has the demo's insecure settings", p.path)
+			t.Errorf("the overlay of %s opens data or workers", p.path)
 		}
 		return string(out)
 	}

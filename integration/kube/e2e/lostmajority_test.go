@@ -13,6 +13,12 @@ func TestLostMajority(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
 	ensureInstalled(t)
+	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY=Public") // for this test
+	t.Cleanup(func() {
+		kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY-")
+		waitForRollout(t, "deployment/slimfaas-edge")
+	})
+	waitForRollout(t, "deployment/slimfaas-edge")
 	p := openDocPage(t, "docs/operations/queue-recovery.md", "### Restore a survivor on Kubernetes\n", "\n#",
 		"slimfaas-system", namespace)
 	requestValue := func(method, value string) (body string) {

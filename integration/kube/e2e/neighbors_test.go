@@ -97,8 +97,6 @@ func configureMultiTenancy(t *testing.T) {
 	applyManifest(t, strings.ReplaceAll(string(rbacManifest), "slimfaas-system", namespace))
 	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*",
 		"SCALER_HOSTS="+tenantA+"=shop.example.com")
-	// This setting is not reverted, because restarting the edges is slow and no other test uses the data API.
-	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY=Private")
 	t.Cleanup(func() {
 		kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES-", "SCALER_HOSTS-")
 		kubectl(t, "delete", "validatingadmissionpolicy/slimfaas-scale",
@@ -205,8 +203,8 @@ func TestNamespaceIsolation(t *testing.T) {
 					if strings.Contains(body, "thief-") {
 						t.Errorf("POST %s with Host %s = %s %s, want no response from the thief", path, name, status, body)
 					}
-					if status == "404" && strings.HasPrefix(path, "/function") {
-						t.Errorf("POST %s with Host %s = 404 %s, want the shop's response", path, name, body)
+					if status == "404" && strings.HasPrefix(path, "/function") && !strings.Contains(body, "has a host name") {
+						t.Errorf("POST %s with Host %s = 404 %s, want the shop's response or the edge's", path, name, body)
 					}
 				}
 			}

@@ -15,16 +15,11 @@ func TestWorkerIsReachableThroughEveryEdge(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	applyManifest(t, `apiVersion: v1
-kind: Pod
-metadata: {name: dials-in}
-spec:
-  containers:
-    - name: demo
-      image: slimfaas/demo-function:dev
-      args: [--ws-mode, --function-name, dialled]
-`)
-	t.Cleanup(func() { kubectl(t, "delete", "pod", "dials-in", "-n", namespace, "--wait=false") })
+	// As a function's replica, the worker is an internal caller and needs no key.
+	applyManifest(t, strings.Replace(functionManifest("Deployment", "dials-in", "ReplicasMin", "1"),
+		"readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 10}",
+		"args: [--ws-mode, --function-name, dialled]", 1))
+	t.Cleanup(func() { kubectl(t, "delete", "deployment", "dials-in", "-n", namespace, "--wait=false") })
 	urls := edgeURLs(t)
 	if len(urls) < 2 {
 		t.Fatalf("the edges are %v", urls)

@@ -23,8 +23,7 @@ edge: {autoscaling: {enabled: true}}
 	for name, c := range map[string]struct{ overlay, components, namespace, values string }{
 		"demo": {"demo", "", namespace, `
 nodePort: 30021
-jobs: true
-edge: {env: [{name: Data__DefaultVisibility, value: Public}, {name: EDGE_WORKERS_OPEN, value: "true"}]}`},
+jobs: true`},
 		"single-node": {"single-node", "", namespace, `
 nodePort: 30021
 edge: {replicas: 1, env: [{name: EDGE_PEER_ADDRESS, value: none}]}

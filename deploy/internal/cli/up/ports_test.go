@@ -17,7 +17,7 @@ func TestFunctionURLsPutNumericAddressFirstOnMacOS(t *testing.T) {
 		httpPort = "http://127.0.0.1:31857"
 		tcpPort  = "127.0.0.1:5432"
 	)
-	private := function.Specification{DefaultVisibility: function.Private}
+	hosted := function.Specification{HasOwnHost: true}
 	for _, c := range []struct {
 		goos           string
 		spec           function.Specification
@@ -28,7 +28,7 @@ func TestFunctionURLsPutNumericAddressFirstOnMacOS(t *testing.T) {
 		{goos: "darwin", want: []string{path, named}},
 		{goos: "darwin", portURLs: []string{httpPort}, want: []string{httpPort, named}},
 		{goos: "darwin", portURLs: []string{tcpPort, httpPort}, want: []string{httpPort, named, tcpPort}},
-		{goos: "darwin", spec: private, want: []string{path}},
+		{goos: "darwin", spec: hosted, want: []string{named}},
 	} {
 		if got := functionURLs(c.goos, "shop", &c.spec, entry, c.portURLs); !slices.Equal(got, c.want) {
 			t.Errorf("%s with ports %q: got %q, want %q", c.goos, c.portURLs, got, c.want)

@@ -442,10 +442,6 @@ spec:
           value: 60s
         - name: GOMEMLIMIT
           value: 400MiB
-        - name: Data__DefaultVisibility
-          value: Public
-        - name: EDGE_WORKERS_OPEN
-          value: "true"
         image: slimfaas/edge:dev
         livenessProbe:
           failureThreshold: 6

@@ -1,9 +1,9 @@
 # What all operations share. descriptions.go defines the format of the files in this directory.
 introduction: |
   An edge listens on up to three ports. The public port (30021 on a laptop and with Docker Compose, 5000 inside a
-  container) serves callers. The internal port (5001) serves the same routes, plus the operator routes and the
-  dashboard. Workers connect to a port of their own (5003). On a laptop, the operator routes are also served on
-  port 30021, which the examples use. They assume a function named `shop` and a job named `report`.
+  container) serves callers. The internal port (30031 and 5001) serves the same routes, plus the operator routes and
+  the dashboard. Workers connect to a port of their own (5003). The examples are for a laptop, where they use the
+  internal port for all that is not public. They assume a function named `shop` and a job named `report`.
 
   Where an API key is required, send it as `SlimFaas-Api-Key: KEY` or `Authorization: Bearer KEY`. Internal callers,
   such as the replicas of trusted functions, are recognized by their address and need no key. A caller who may not
@@ -19,7 +19,7 @@ servers:
     description: The public port of an edge.
   internal:
     url: http://127.0.0.1:5001
-    description: The internal port of an edge. On a laptop, use the public port instead.
+    description: The internal port of an edge. On a laptop, it is 30031.
   workers:
     url: http://127.0.0.1:5003
     description: The port of an edge for workers.
@@ -32,7 +32,8 @@ access:
     name: function
     text: >-
       Every caller if the function or the path is public, and otherwise only internal callers. If the function has
-      `SlimFaas/RequireKey`, external callers need an API key.
+      `SlimFaas/RequireKey`, external callers need an API key. Without that annotation, they can call a function that has
+      a host name or a routed Service only there.
     keys: true
     problems: [key-required, key-not-for-this, not-found]
   callers with a key, where keys are asked for:
@@ -42,6 +43,10 @@ access:
       caller. Private jobs and private event subscriptions are only for internal callers.
     keys: true
     problems: [key-required]
+  internal callers:
+    name: internal
+    text: On the public port, only internal callers. On the internal port, every caller.
+    problems: [not-found]
   callers who may use data:
     name: data
     text: >-
@@ -52,7 +57,7 @@ access:
   operators:
     name: operator
     text: >-
-      Callers on the internal port who connect from loopback or from `EDGE_OPERATOR_CIDRS`, or who send a key from
+      Callers on the internal port who connect from 127.0.0.1, ::1 or `EDGE_OPERATOR_CIDRS`, or who send a key from
       `EDGE_OPERATOR_KEYS_FILE`. `EDGE_INTERNAL_ON_PUBLIC=true` serves these routes on the public port too.
     server: internal
     keys: true

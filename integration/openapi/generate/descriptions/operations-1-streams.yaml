@@ -84,7 +84,7 @@ sections:
       200: {text: One page of streams., json: StreamPage}
     problems: &readProblems [bad-request, unavailable]
     example: |
-      curl http://127.0.0.1:30021/data/streams
+      curl http://127.0.0.1:30031/data/streams
   - route: GET,HEAD /data/streams/{stream}/metadata
     id: getStream
     summary: Describe a stream

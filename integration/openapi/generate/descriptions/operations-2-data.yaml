@@ -21,7 +21,7 @@ sections:
     problems: &writeProblems [bad-request, precondition-failed, too-large, idempotency-key-reused, full, unavailable,
       outcome-unknown]
     example: |
-      curl -X POST 'http://127.0.0.1:30021/data/sets/session-1?ttl=600000' -d '{"step":2}'
+      curl -X POST 'http://127.0.0.1:30031/data/sets/session-1?ttl=600000' -d '{"step":2}'
   - route: GET /data/sets/{id}
     id: getValue
     summary: Read a value
@@ -33,7 +33,7 @@ sections:
       400: *invalid
     problems: &readProblems [bad-request, unavailable]
     example: |
-      curl http://127.0.0.1:30021/data/sets/session-1
+      curl http://127.0.0.1:30031/data/sets/session-1
   - route: DELETE /data/sets/{id}
     id: deleteValue
     summary: Delete a value
@@ -73,7 +73,7 @@ sections:
       400: *invalid
     problems: [bad-request, conflict, idempotency-key-reused, full, unavailable, outcome-unknown]
     example: |
-      curl -X POST 'http://127.0.0.1:30021/data/sets/visits/incrby?by=5'
+      curl -X POST 'http://127.0.0.1:30031/data/sets/visits/incrby?by=5'
   - route: POST /data/hashsets
     id: createHashset
     summary: Write a hashset
@@ -121,7 +121,7 @@ sections:
       idempotency-key-reused,
       full, unavailable, outcome-unknown]
     example: |
-      curl -T report.pdf http://127.0.0.1:30021/data/files/report.pdf
+      curl -T report.pdf http://127.0.0.1:30031/data/files/report.pdf
   - route: GET,HEAD /data/files/{id}
     id: getFile
     summary: Download a file
@@ -137,7 +137,7 @@ sections:
       400: *invalid
     problems: [bad-request, range-not-satisfiable, full, unavailable]
     example: |
-      curl -o copy.pdf http://127.0.0.1:30021/data/files/report.pdf
+      curl -o copy.pdf http://127.0.0.1:30031/data/files/report.pdf
   - route: DELETE /data/files/{id}
     id: deleteFile
     summary: Delete a file

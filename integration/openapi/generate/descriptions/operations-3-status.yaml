@@ -81,7 +81,7 @@ sections:
       200: {text: The leading scaler's explanation., json: FunctionExplanation}
     problems: [not-a-function, unavailable]
     example: |
-      curl http://127.0.0.1:30021/explain/shop
+      curl http://127.0.0.1:30031/explain/shop
   - route: GET /logs/{function}
     id: getFunctionLogs
     summary: Read the output of a function
@@ -91,7 +91,7 @@ sections:
       200: {text: The output., media: [text/plain], headers: [SlimFaas-Log-Times-Applied]}
     problems: [bad-request, no-output, log-times-unsupported, output-refused, unavailable]
     example: |
-      curl 'http://127.0.0.1:30021/logs/shop?tail=20'
+      curl 'http://127.0.0.1:30031/logs/shop?tail=20'
   - route: GET /activity/{function}
     id: getActivity
     summary: Get recent activity
@@ -110,7 +110,7 @@ sections:
         json: Explanation | EdgeView
     problems: [bad-request, not-scaled-down, paused 409, unavailable]
     example: |
-      curl -X PUT http://127.0.0.1:30021/scale/shop -d '{"Replicas":1,"ForSeconds":600}'
+      curl -X PUT http://127.0.0.1:30031/scale/shop -d '{"Replicas":1,"ForSeconds":600}'
   - route: POST /restart/{function}
     id: restartFunction
     summary: Restart a function
@@ -208,7 +208,7 @@ sections:
     responses: *history
     problems: *statisticsProblems
     example: |
-      curl 'http://127.0.0.1:30021/history/shop?range=week'
+      curl 'http://127.0.0.1:30031/history/shop?range=week'
   - route: GET /savings
     id: getSavings
     summary: Get savings

@@ -73,7 +73,7 @@ problems:
   host-not-allowed:
     statuses: [403]
     meaning: Under `slimfaas up`, the request used an unknown host name. The check protects against DNS rebinding.
-    action: Use `localhost`, or add the name to the function's `SlimFaas/OwnHosts`.
+    action: Use `localhost`, or add the name to the function's `SlimFaas/Host`. To call it by path under that name, use `SlimFaas/OwnHosts`.
   idempotency-key-reused:
     statuses: [422]
     meaning: The `Idempotency-Key` was recently used for a different request. Nothing was changed.

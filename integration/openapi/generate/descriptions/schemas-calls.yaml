@@ -132,14 +132,14 @@ schemas:
     text: The settings of one job run. Fields that are left out take their values from the job's configuration.
     required: []
     fields: &runSettings
-      Args: The arguments for the job's command. They replace `args` on Kubernetes and `command` with Docker.
+      Args: The arguments for the job's command. They replace `args` on Kubernetes and `command` with Docker. An external caller gets 400 if they would choose the program.
       Image: The container image, which must be the job's own or match its `ImagesWhitelist`.
       BackoffLimit: How many times a failed run is retried.
       TtlSecondsAfterFinished: How long the pod or container is kept after the run has finished, in seconds.
       RestartPolicy: "`Never` or `OnFailure`, as for a Kubernetes Job."
       ActiveDeadlineSeconds: The time limit for all attempts together, in seconds. It can only lower the job's limit.
       Resources: The CPU and memory of the run.
-      Environments: Environment variables. External callers may only change variables that the job already has.
+      Environments: Environment variables. Callers with an API key may only change variables that the job already has, and anonymous callers none.
       DependsOn: Functions to wake before the run starts and to keep awake until it ends.
   ScheduleRequest:
     go: shared/job.Schedule
