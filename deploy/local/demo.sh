@@ -6,8 +6,9 @@ state=${!#}
 [[ $state == /* ]] || state=$PWD/$state
 
 print_commands() {
-  local url=$1 slimfaas async_call
-  slimfaas="SLIMFAAS_URL=$url $(printf %q "$PWD/bin/slimfaas")"
+  local url=$1 second_url slimfaas async_call
+  second_url=http://127.0.0.1:$(awk '/"internal"/ {print $2 + 0; exit}' "$state/ports.json")
+  slimfaas="SLIMFAAS_URL=$second_url $(printf %q "$PWD/bin/slimfaas")"
   async_call="curl -si -X POST $url/async-function/fibonacci1/fibonacci/30 | grep -Eom1 '[0-9a-f-]{36}' | xargs -I{} curl -s '$url/async-calls/{}?wait=60s'"
   cat <<EOF
 
@@ -22,11 +23,11 @@ $async_call
 # An event goes to every ready replica of its two subscribers, as the response shows.
 curl -H 'Prefer: return=representation' -d hello $url/publish-event/fibo-public
 
-# A private function refuses an external caller with 404. Without this header, your machine is an internal caller.
-curl -i -H 'Host: example.com' $url/function/fibonacci4/hello/world
+# A private function gets 404 on this public port, even from your machine. The response names the port that serves it.
+curl -i $url/function/fibonacci4/hello/world
 
-# A job runs a command. The rest of the line waits for its output.
-curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibonacci | cut -d '"' -f 4 | xargs -I{} curl -s '$url/job/fibonacci/{}?wait=60s'
+# A job runs a command. The rest of the line waits for its output, which only the second port shows.
+curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibonacci | cut -d '"' -f 4 | xargs -I{} curl -s '$second_url/job/fibonacci/{}?wait=60s'
 
 # The cluster: its edges, its queue nodes, and which queue node and which scaler lead.
 $slimfaas cluster

@@ -55,7 +55,7 @@ functions:
       SlimFaas/EventsWake: "true"
       SlimFaas/PathsStartWithVisibility: "Private:/hello/private"
 
-  # Private: external callers get 404, and callers on this machine are internal.
+  # Private: the public port responds with 404, except to other functions. Port 30031 serves it to you.
   # It subscribes to the same event, which anyone may publish, and which wakes it.
   fibonacci4:
     command: [./bin/demo-function]

@@ -19,7 +19,6 @@ services:
     ports: ["127.0.0.1:30021:5000", "127.0.0.1:30031:5001"]
     environment:
       EDGE_OPERATOR_CIDRS: gateway
-      EDGE_CORS_BY_DEFAULT: "false"
       EDGE_TRUSTED_PROXIES: reverse-proxy # give no other service on the network this name
       EDGE_REJECT_UNKNOWN_HOSTS: "true"
     volumes:

@@ -1,6 +1,5 @@
 # Build an image FROM tomcat:10.1 with your .war in /usr/local/tomcat/webapps, then:
 # kubectl -n slimfaas-demo apply -f kubernetes.yaml
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: tomcat}

@@ -1,5 +1,4 @@
 # A stateless MCP server: kubectl -n slimfaas-demo apply -f kubernetes.yaml
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mcp}

@@ -1,8 +1,6 @@
 # n8n and its PostgreSQL in containers.
 # It joins the network of the quick start, so start that first (docs/getting-started/compose.md).
 #   docker compose up -d, then open http://n8n.localhost:30021
-# Anyone who reaches port 30021 can use this application, so publish that port as 127.0.0.1:30021:5000.
-# Keep EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use it too.
 services:
   postgres:
     image: postgres:16

@@ -1,5 +1,4 @@
 # n8n and its PostgreSQL: kubectl -n slimfaas-demo apply -f kubernetes.yaml
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: Secret
 metadata: {name: n8n-db}

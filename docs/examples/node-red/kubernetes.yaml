@@ -1,5 +1,4 @@
 # Node-RED: kubectl -n slimfaas-demo apply -f kubernetes.yaml
-# Run SlimFaas with EDGE_CORS_BY_DEFAULT=false, or scripts of other websites can use this application.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: nodered}

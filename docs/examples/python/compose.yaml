@@ -16,7 +16,6 @@ services:
     ports: ["127.0.0.1:30021:5000", "127.0.0.1:30031:5001"]
     environment:
       EDGE_OPERATOR_CIDRS: gateway
-      EDGE_CORS_BY_DEFAULT: "false"
     volumes:
       - ${DOCKER_SOCKET_PATH:-/var/run/docker.sock}:/var/run/docker.sock
       - slimfaas:/data

@@ -11,6 +11,3 @@ patches:
   - target: {kind: Deployment, name: slimfaas-scaler}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: SCALER_NAMESPACES, value: preview-42}}
-  - target: {kind: Deployment, name: slimfaas-edge}
-    patch: |
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: EDGE_CORS_BY_DEFAULT, value: "false"}}
