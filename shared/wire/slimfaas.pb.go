@@ -447,18 +447,22 @@ const (
 	NoteKind_NOTE_KIND_KEDA_CONFLICT     NoteKind = 4 // both KEDA and SlimFaas scale the function
 	NoteKind_NOTE_KIND_CANNOT_WAKE       NoteKind = 5 // the detail says why, and gives the command that ends it
 	NoteKind_NOTE_KIND_RUN_NOT_CREATED   NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
+	NoteKind_NOTE_KIND_STOPPED_BY_USER   NoteKind = 20
+	NoteKind_NOTE_KIND_KILLED_AT_STOPS   NoteKind = 21 // the detail is the name of the container
 )
 
 // Enum value maps for NoteKind.
 var (
 	NoteKind_name = map[int32]string{
-		0: "NOTE_KIND_UNSPECIFIED",
-		1: "NOTE_KIND_UNKNOWN_DEPENDENCY",
-		2: "NOTE_KIND_GROUP_WAIT",
-		3: "NOTE_KIND_FUNCTION_VANISHED",
-		4: "NOTE_KIND_KEDA_CONFLICT",
-		5: "NOTE_KIND_CANNOT_WAKE",
-		6: "NOTE_KIND_RUN_NOT_CREATED",
+		0:  "NOTE_KIND_UNSPECIFIED",
+		1:  "NOTE_KIND_UNKNOWN_DEPENDENCY",
+		2:  "NOTE_KIND_GROUP_WAIT",
+		3:  "NOTE_KIND_FUNCTION_VANISHED",
+		4:  "NOTE_KIND_KEDA_CONFLICT",
+		5:  "NOTE_KIND_CANNOT_WAKE",
+		6:  "NOTE_KIND_RUN_NOT_CREATED",
+		20: "NOTE_KIND_STOPPED_BY_USER",
+		21: "NOTE_KIND_KILLED_AT_STOPS",
 	}
 	NoteKind_value = map[string]int32{
 		"NOTE_KIND_UNSPECIFIED":        0,
@@ -468,6 +472,8 @@ var (
 		"NOTE_KIND_KEDA_CONFLICT":      4,
 		"NOTE_KIND_CANNOT_WAKE":        5,
 		"NOTE_KIND_RUN_NOT_CREATED":    6,
+		"NOTE_KIND_STOPPED_BY_USER":    20,
+		"NOTE_KIND_KILLED_AT_STOPS":    21,
 	}
 )
 
@@ -6833,8 +6839,14 @@ type FunctionRecord struct {
 	ReasonCode string `protobuf:"bytes,140,opt,name=reason_code,json=reasonCode,proto3" json:"reason_code,omitempty"`
 	// last_failed_start is set until a start succeeds, the function changes or another scaler leads.
 	LastFailedStart *FailedStart `protobuf:"bytes,141,opt,name=last_failed_start,json=lastFailedStart,proto3" json:"last_failed_start,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// stopped_by names the function whose user has stopped it outside SlimFaas at stopped_at_unix_ms, so that no call
+	// starts it: this one, or a dependency without which it cannot start.
+	StoppedBy       string `protobuf:"bytes,155,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
+	StoppedAtUnixMs int64  `protobuf:"varint,156,opt,name=stopped_at_unix_ms,json=stoppedAtUnixMs,proto3" json:"stopped_at_unix_ms,omitempty"`
+	// vacant_hosts is set only in the record named VacantHostsRecord.
+	VacantHosts   []string `protobuf:"bytes,157,rep,name=vacant_hosts,json=vacantHosts,proto3" json:"vacant_hosts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
@@ -7136,6 +7148,27 @@ func (x *FunctionRecord) GetReasonCode() string {
 func (x *FunctionRecord) GetLastFailedStart() *FailedStart {
 	if x != nil {
 		return x.LastFailedStart
+	}
+	return nil
+}
+
+func (x *FunctionRecord) GetStoppedBy() string {
+	if x != nil {
+		return x.StoppedBy
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetStoppedAtUnixMs() int64 {
+	if x != nil {
+		return x.StoppedAtUnixMs
+	}
+	return 0
+}
+
+func (x *FunctionRecord) GetVacantHosts() []string {
+	if x != nil {
+		return x.VacantHosts
 	}
 	return nil
 }
@@ -8191,11 +8224,13 @@ func (x *PullResponse) GetRecords() []*FunctionRecord {
 
 // Wake asks the scalers to start functions. The edge repeats it until the table shows wanted ≥ 1.
 type Wake struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Functions     []string               `protobuf:"bytes,1,rep,name=functions,proto3" json:"functions,omitempty"`
-	Edge          string                 `protobuf:"bytes,2,opt,name=edge,proto3" json:"edge,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Functions []string               `protobuf:"bytes,1,rep,name=functions,proto3" json:"functions,omitempty"`
+	Edge      string                 `protobuf:"bytes,2,opt,name=edge,proto3" json:"edge,omitempty"`
+	// operator_unix_ms is when an operator asked for the wake, or 0. Such a wake also ends earlier stops by the user.
+	OperatorUnixMs int64 `protobuf:"varint,3,opt,name=operator_unix_ms,json=operatorUnixMs,proto3" json:"operator_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Wake) Reset() {
@@ -8240,6 +8275,13 @@ func (x *Wake) GetEdge() string {
 		return x.Edge
 	}
 	return ""
+}
+
+func (x *Wake) GetOperatorUnixMs() int64 {
+	if x != nil {
+		return x.OperatorUnixMs
+	}
+	return 0
 }
 
 // ReplicaHint announces a replica from the scaler that woke its function, which need not be the leader. It never
@@ -11752,7 +11794,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd3\v\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc5\f\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -11795,7 +11837,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fyields_group\x18] \x01(\bR\vyieldsGroup\x12 \n" +
 	"\vreason_code\x18\x8c\x01 \x01(\tR\n" +
 	"reasonCode\x12E\n" +
-	"\x11last_failed_start\x18\x8d\x01 \x01(\v2\x18.slimfaas.v1.FailedStartR\x0flastFailedStart\"Y\n" +
+	"\x11last_failed_start\x18\x8d\x01 \x01(\v2\x18.slimfaas.v1.FailedStartR\x0flastFailedStart\x12\x1e\n" +
+	"\n" +
+	"stopped_by\x18\x9b\x01 \x01(\tR\tstoppedBy\x12,\n" +
+	"\x12stopped_at_unix_ms\x18\x9c\x01 \x01(\x03R\x0fstoppedAtUnixMs\x12\"\n" +
+	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\"Y\n" +
 	"\vFailedStart\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1c\n" +
@@ -11891,10 +11937,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fPullResponse\x120\n" +
 	"\x06digest\x18\x01 \x01(\v2\x18.slimfaas.v1.TableDigestR\x06digest\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x125\n" +
-	"\arecords\x18\x03 \x03(\v2\x1b.slimfaas.v1.FunctionRecordR\arecords\"8\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.slimfaas.v1.FunctionRecordR\arecords\"b\n" +
 	"\x04Wake\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x03(\tR\tfunctions\x12\x12\n" +
-	"\x04edge\x18\x02 \x01(\tR\x04edge\"q\n" +
+	"\x04edge\x18\x02 \x01(\tR\x04edge\x12(\n" +
+	"\x10operator_unix_ms\x18\x03 \x01(\x03R\x0eoperatorUnixMs\"q\n" +
 	"\vReplicaHint\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12.\n" +
 	"\areplica\x18\x02 \x01(\v2\x14.slimfaas.v1.ReplicaR\areplica\x12\x16\n" +
@@ -12225,7 +12272,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\xd9\x01\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*\x97\x02\n" +
 	"\bNoteKind\x12\x19\n" +
 	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
@@ -12233,7 +12280,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x1bNOTE_KIND_FUNCTION_VANISHED\x10\x03\x12\x1b\n" +
 	"\x17NOTE_KIND_KEDA_CONFLICT\x10\x04\x12\x19\n" +
 	"\x15NOTE_KIND_CANNOT_WAKE\x10\x05\x12\x1d\n" +
-	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06*f\n" +
+	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06\x12\x1d\n" +
+	"\x19NOTE_KIND_STOPPED_BY_USER\x10\x14\x12\x1d\n" +
+	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15*f\n" +
 	"\vNestedCalls\x12\x1c\n" +
 	"\x18NESTED_CALLS_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aNESTED_CALLS_FROM_DRAINING\x10\x01\x12\x19\n" +
