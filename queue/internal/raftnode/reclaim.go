@@ -27,13 +27,29 @@ const (
 )
 
 // isShortOfSpace reports whether the node's own files could hold space that is worth reclaiming.
-func (n *Node) isShortOfSpace() bool {
+func (n *Node) isShortOfSpace() bool { return n.excessBytes() > 0 }
+
+// excessBytes returns by how much the node's own files exceed the size at which reclaiming is worthwhile.
+func (n *Node) excessBytes() int64 {
 	status := n.disk.Status()
+	if status.TotalBytes == 0 {
+		return 0
+	}
 	ownBytes := status.SnapshotBytes
 	if segments := n.diskLog.Segments(); segments != nil {
-		ownBytes += segments.Size() + wal.MaxSpareBytes
+		ownBytes += segments.Size() + segments.SpareBytes()
 	}
-	return status.TotalBytes > 0 && ownBytes > status.AvailableBytes/reclaimDivisor
+	return ownBytes - status.AvailableBytes/reclaimDivisor
+}
+
+// deleteSparesIfInExcess deletes the log's spare files if only they make the node short of space. They would otherwise
+// cause a snapshot in every round.
+func (n *Node) deleteSparesIfInExcess() error {
+	segments, excess := n.diskLog.Segments(), n.excessBytes()
+	if segments == nil || excess <= 0 || excess > segments.SpareBytes() {
+		return nil
+	}
+	return segments.DeleteSpares()
 }
 
 // runReclaim reclaims space whenever watchDisk asks for it, until the node stops.
@@ -55,6 +71,7 @@ func (n *Node) runReclaim() {
 		}
 		err := errors.Join(
 			n.trimLog(reclaimLogToPayloadRatio),
+			n.deleteSparesIfInExcess(),
 			n.store.ReleaseFreePages(status.AvailableBytes/reclaimDivisor, isRejecting))
 		if isRejecting && n.allocatedBytes() < peakBytes {
 			err = errors.Join(err, n.disk.RefreshAfterReclaim())

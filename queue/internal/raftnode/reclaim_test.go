@@ -295,3 +295,29 @@ func TestFollowerWithStaleBacklogCatchesUpWithEmptyQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallDiskTakesNoSnapshotsUnderLightLoad(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newSmallDiskCluster(t, 1, nil)
+		n := c.nodes[0]
+		call := uint64(1000)
+		expectNoSnapshot := func(when string) {
+			before := n.snapshots.LatestIndex()
+			for range 10 {
+				call++
+				c.mustPropose(acceptCallCommands(call, nil))
+				time.Sleep(time.Second)
+			}
+			if got := n.snapshots.LatestIndex(); got != before {
+				t.Errorf("%s: index of the latest snapshot = %d, want it to stay %d", when, got, before)
+			}
+		}
+		expectNoSnapshot("on an empty disk")
+
+		c.fill(62, 0) // a finished backlog and its spare file then exceed a sixteenth of the room
+		c.acceptBacklog(1)
+		c.cancelBacklog(1, nil)
+		time.Sleep(4 * reclaimInterval)
+		expectNoSnapshot("after a backlog")
+	})
+}

@@ -37,15 +37,24 @@ func (l *Log) retireSegment(s *segment) error {
 	if err := os.Rename(s.path, path); err != nil {
 		return errors.Join(err, deleteSegment(s))
 	}
-	l.spares = append(l.spares, spareFile{s.file, path})
+	l.setSpares(append(l.spares, spareFile{s.file, path}))
 	return nil
 }
+
+// setSpares replaces the list of spare files. The caller holds writeMu.
+func (l *Log) setSpares(spares []spareFile) {
+	l.spares = spares
+	l.spareBytes.Store(int64(len(spares)) * l.segmentSize)
+}
+
+// SpareBytes returns the disk space of the files that are kept for reuse. It does not wait for a write.
+func (l *Log) SpareBytes() int64 { return l.spareBytes.Load() }
 
 // DeleteSpares deletes the files that are kept for reuse.
 func (l *Log) DeleteSpares() error {
 	l.writeMu.Lock()
 	spares := l.spares
-	l.spares = nil
+	l.setSpares(nil)
 	l.writeMu.Unlock()
 	var errs []error
 	for _, s := range spares {

@@ -21,6 +21,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
@@ -74,6 +75,8 @@ type Log struct {
 	buffer   []byte      // scratch space for encoding an append; guarded by writeMu
 	writeErr error       // if set, all writes are rejected; guarded by writeMu
 	spares   []spareFile // files of obsolete segments, kept for reuse; guarded by writeMu
+
+	spareBytes atomic.Int64 // see SpareBytes
 
 	mu         sync.RWMutex // guards the fields below; not held during disk writes
 	segments   []*segment   // oldest first; empty if the log is empty
@@ -145,7 +148,7 @@ func (l *Log) Close() error {
 	for _, s := range l.spares {
 		errs = append(errs, s.file.Close())
 	}
-	l.spares = nil
+	l.setSpares(nil)
 	l.segments = nil
 	l.writeErr = errClosed
 	return errors.Join(errs...)
@@ -391,7 +394,7 @@ func (l *Log) allocSegment(first uint64, minSize int64) (s *segment, err error) 
 	size := max(l.segmentSize, minSize)
 	if n := len(l.spares); n > 0 && size == l.segmentSize {
 		spare := l.spares[n-1]
-		l.spares = l.spares[:n-1]
+		l.setSpares(l.spares[:n-1])
 		s, err = reuseSpare(spare, l.dir, first, size)
 	} else {
 		s, err = createSegment(l.dir, first, size)
