@@ -39,6 +39,13 @@ END
   fi
 }
 
+# A mount point cannot be moved. Say so before the service is stopped.
+if state_is_private && mountpoint -q $private; then
+  echo "slimfaas: $private is a mount point, so the upgrade is not finished. Stop the service, remove the link" \
+    "$state, mount the volume at $state, install the package again, and start the service." >&2
+  exit 1
+fi
+
 # A service that runs goes on with the new program; one that was never started stays so.
 action=try-restart
 if ! has_user || state_is_private; then
