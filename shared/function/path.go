@@ -92,10 +92,13 @@ func (s *Specification) AsleepStatus(method, userAgent string) int {
 }
 
 // AsleepStatusFor is like AsleepStatus, but falls back to the first entry of NoWakePaths that matches the request and
-// has a status. path is given as for NormalizePath.
+// has a status. That also applies to OPTIONS, with which HAProxy checks a path. path is given as for NormalizePath.
 func (s *Specification) AsleepStatusFor(method, path, userAgent string) int {
-	if status := s.AsleepStatus(method, userAgent); status != 0 || (method != "GET" && method != "HEAD") {
+	if status := s.AsleepStatus(method, userAgent); status != 0 {
 		return status
+	}
+	if method != "GET" && method != "HEAD" && method != "OPTIONS" {
+		return 0
 	}
 	path = NormalizePath(path)
 	for _, entry := range s.NoWakePaths {

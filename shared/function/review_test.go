@@ -136,6 +136,8 @@ func TestNoWakePathWithStatus(t *testing.T) {
 	}{
 		{"GET", "/health", false, 200},
 		{"HEAD", "/health/live", false, 200},
+		{"OPTIONS", "/health", false, 200},
+		{"OPTIONS", "/mcp", false, 0},
 		{"POST", "/health", false, 0},
 		{"GET", "/healthy-recipes", true, 0},
 		{"GET", "/ping", false, 204},
