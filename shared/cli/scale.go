@@ -135,6 +135,10 @@ func (s *sleepState) printScaled(out io.Writer, name string, replicas uint64, du
 		fmt.Fprintln(out, unchanged)
 		return
 	}
+	if replicas > 0 && s.ReasonCode == function.CodeStoppedByUser {
+		fmt.Fprintf(out, "%s stays stopped: %s\n", name, printable.Escape(s.Reason))
+		return
+	}
 	if replicas > 0 && s.staysAwake() && s.ScaledBy != "" {
 		fmt.Fprintf(out, "%s has %s for now, but is scaled by %s\n",
 			name, pluralize(*s.DecidedReplicas, "replica"), printable.Escape(s.ScaledBy))

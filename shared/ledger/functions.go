@@ -20,6 +20,8 @@ type Functions struct {
 	workloads  map[string]wire.LocalWorkload
 	deleted    map[string]wire.LocalWorkload // removed functions whose replicas are still stopping
 	components map[string]wire.LocalComponent
+
+	vacantHosts []string
 }
 
 // NewFunctions returns an empty Functions. Each change is an event with a sequence number, its revision; the
@@ -83,6 +85,15 @@ func (f *Functions) PublishComponent(state wire.LocalComponent) {
 	defer f.mu.Unlock()
 	f.components[state.Name] = state
 	f.broadcast(componentEvent(state))
+}
+
+// PublishVacantHosts records the host names that wait for the return of their owner. The caller must not modify hosts
+// afterwards.
+func (f *Functions) PublishVacantHosts(hosts []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.vacantHosts = hosts
+	f.broadcast(wire.LocalEvent{Type: wire.LocalEventVacant, Hosts: hosts})
 }
 
 // Workload returns the published state of a function, or the zero value.
@@ -175,6 +186,9 @@ func (f *Functions) Watch() *localapi.Watcher {
 	}
 	for _, state := range sortedByKey(f.components) {
 		initialEvents = append(initialEvents, componentEvent(state))
+	}
+	if len(f.vacantHosts) > 0 {
+		initialEvents = append(initialEvents, wire.LocalEvent{Type: wire.LocalEventVacant, Hosts: f.vacantHosts})
 	}
 	return f.addWatcher(initialEvents)
 }

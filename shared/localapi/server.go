@@ -95,8 +95,8 @@ type Options struct {
 	Restart func(request wire.LocalRestart) error
 	// Reload replaces the functions of a join, and returns the same errors as Backend. If it is nil, the route is absent.
 	Reload func(ctx context.Context, request wire.LocalReload) (wire.LocalJoined, error)
-	// SaveOwners stores which function has which host name and edge port. If it is nil, the route is absent.
-	SaveOwners func(owners wire.LocalOwners)
+	// EndUserStop lets wakes start a function that its user has stopped. If it is nil, the route is absent.
+	EndUserStop func(request wire.LocalOperatorWake) error
 	// InternalGroups serves wire.LocalPathInternalGroups. If it is nil, the route is absent.
 	InternalGroups func() []int
 }
@@ -140,12 +140,11 @@ func New(o Options) *Server {
 	if names, ok := o.Backend.(Names); ok {
 		s.registerNameRoutes(mux, names)
 	}
-	if o.SaveOwners != nil {
-		save := func(owners wire.LocalOwners) (wire.LocalScaled, error) {
-			o.SaveOwners(owners)
-			return wire.LocalScaled{}, nil
+	if o.EndUserStop != nil {
+		end := func(request wire.LocalOperatorWake) (wire.LocalScaled, error) {
+			return wire.LocalScaled{}, o.EndUserStop(request)
 		}
-		mux.HandleFunc("POST "+wire.LocalPathOwners, newMutationHandler(s, save))
+		mux.HandleFunc("POST "+wire.LocalPathEndUserStop, newMutationHandler(s, end))
 	}
 	if o.Reload != nil {
 		mux.HandleFunc("POST "+wire.LocalPathReload, s.handleReload)

@@ -18,6 +18,8 @@ const (
 	LocalPathScale  = "/v1/scale"  // POST LocalScale → LocalScaled
 	LocalPathWake   = "/v1/wake"   // POST LocalWake → LocalScaled
 	LocalPathStatus = "/v1/status" // GET → LocalStatus
+	// LocalPathEndUserStop takes a POST of LocalOperatorWake. Only the Docker agent has it.
+	LocalPathEndUserStop = "/v1/end-user-stop"
 	// LocalPathOutput serves a replica's output. GET ?function=f&replica=r&tail=n&follow=true returns the
 	// last n lines as text, followed by new output. The default replica is the newest one, even if it has
 	// exited. Package logquery defines the parameters, which also include since and timestamps.
@@ -29,6 +31,7 @@ const (
 	LocalEventWorkload  = "workload" // Workload holds the complete new state
 	LocalEventDeleted   = "deleted"  // the workload in Name was removed; Workload may hold its stopping replicas
 	LocalEventComponent = "part"     // Component holds the new state of one of SlimFaas's own processes
+	LocalEventVacant    = "vacant"   // Hosts holds all entries of SlimFaas/Host that wait for an absent owner
 	LocalEventSynced    = "synced"   // the initial state has been sent
 	LocalEventPing      = "ping"     // sent after 2 s without an event; after 6 s of silence the watch is dead
 )
@@ -43,6 +46,7 @@ type LocalEvent struct {
 	Component *LocalComponent `json:"part,omitempty"`
 	Job       *LocalJob       `json:"job,omitempty"`
 	Run       *LocalRun       `json:"run,omitempty"`
+	Hosts     []string        `json:"hosts,omitempty"`
 }
 
 // LocalWorkload is the state of one function as the agent runs it.
@@ -56,6 +60,10 @@ type LocalWorkload struct {
 	// StoppedByUser is set if the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or the user starts it.
 	StoppedByUser bool `json:"stoppedByUser,omitempty"`
+	// KeptStoppedUnixMs is the time of such a stop if no call or wake ends it, and otherwise 0. See LocalOperatorWake.
+	KeptStoppedUnixMs int64 `json:"keptStoppedUnixMs,omitempty"`
+	// RegularlyKilled names a container that had to be killed at the end of its last grace periods.
+	RegularlyKilled string `json:"regularlyKilled,omitempty"`
 	// Finished is set if the workload exited by itself and must not be restarted. It counts as ready for the
 	// workloads that depend on it.
 	Finished bool `json:"finished,omitempty"`
@@ -103,9 +111,9 @@ type LocalWorkload struct {
 	ClaimedName string `json:"claimedName,omitempty"`
 	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
 	IgnoredHosts []string `json:"ignoredHosts,omitempty"`
-	// OwnedHosts and OwnedPorts are what a scaler has last assigned to the function; see LocalOwners.
-	OwnedHosts []string `json:"ownedHosts,omitempty"`
-	OwnedPorts []int    `json:"ownedPorts,omitempty"`
+	// RefusedHosts and RefusedPorts say why the function does not get some entries of SlimFaas/Host and edge ports.
+	RefusedHosts map[string]string `json:"refusedHosts,omitempty"`
+	RefusedPorts map[int]string    `json:"refusedPorts,omitempty"`
 
 	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
 	Command string `json:"command,omitempty"`
@@ -218,6 +226,13 @@ type LocalScale struct {
 type LocalWake struct {
 	Function   string `json:"function"`
 	IfRevision uint64 `json:"ifRevision,omitempty"` // 0 means any revision
+}
+
+// LocalOperatorWake says when an operator asked to wake a function. From then on, a LocalWake starts it even if its
+// user had stopped it earlier. It may be repeated, because it does not affect later stops.
+type LocalOperatorWake struct {
+	Function string `json:"function"`
+	UnixMs   int64  `json:"unixMs"`
 }
 
 // LocalScaled is the agent's response to a scale or wake request. With status 409, it holds the conflicting

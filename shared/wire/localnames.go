@@ -5,7 +5,6 @@ const (
 	LocalPathSettleClaim = "/v1/names/settle"   // POST LocalClaim
 	LocalPathReleaseName = "/v1/names/release"  // POST LocalRelease → LocalRelease with the new owner
 	LocalPathVanished    = "/v1/names/vanished" // GET → []LocalVanished
-	LocalPathOwners      = "/v1/names/owners"   // POST LocalOwners
 )
 
 // LocalClaim settles the LocalWorkload.ClaimedName of a function.
@@ -28,11 +27,4 @@ type LocalVanished struct {
 	Note  string `json:"note"` // tells users how to bring it back
 	// Remedy is the end of Note, such as "run `docker compose up -d app`".
 	Remedy string `json:"remedy,omitempty"`
-}
-
-// LocalOwners names the function that has each entry of SlimFaas/Host and each edge port. The agent stores it in place
-// of the previous one, and reports it in LocalWorkload.OwnedHosts and OwnedPorts.
-type LocalOwners struct {
-	Hosts map[string]string `json:"hosts"`
-	Ports map[int]string    `json:"ports"`
 }

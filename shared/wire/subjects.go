@@ -129,6 +129,9 @@ const (
 	DigestInterval = time.Second
 	// DeletionRetention is how long a deleted function's record stays in the table.
 	DeletionRetention = 10 * time.Minute
+	// UserStopWait is how long after its user has stopped a function requests still wait for it. A restart begins like
+	// a stop.
+	UserStopWait = 30 * time.Second
 	// ReplicaHintTTL is how long an edge uses a replica from a ReplicaHint that no record has confirmed.
 	ReplicaHintTTL = 30 * time.Second
 

@@ -39,6 +39,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // shutdownTimeout is how long the API and admin servers wait for open requests at shutdown.
@@ -99,7 +100,8 @@ type App struct {
 	// edgePortsChanged is signalled when an edge reports its open ports.
 	edgePortsChanged notify.Signal
 	explainRequests  chan explainRequest
-	querySlots       chan struct{} // semaphore for PromQL evaluations
+	operatorWakes    chan *wire.Wake // for endUserStops
+	querySlots       chan struct{}   // semaphore for PromQL evaluations
 	stopping         atomic.Bool
 }
 
@@ -111,6 +113,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		pausesChanged:       notify.NewSignal(),
 		edgePortsChanged:    notify.NewSignal(),
 		explainRequests:     make(chan explainRequest, explainWorkerCount),
+		operatorWakes:       make(chan *wire.Wake, maxOperatorWakes),
 		querySlots:          make(chan struct{}, maxConcurrentQueries),
 	}
 	tlsConf, err := a.loadTLS()
@@ -302,6 +305,7 @@ func (a *App) Run(ctx context.Context) error {
 	startTask("orchestrator watch", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
 	background.Go(func() { socket.WatchAllPeers(runCtx, a.Log) })
 	startTask("waker", a.waker.Run)
+	startTask("operator wakes", a.endUserStops)
 	startTask("worker watch", a.watchWorkers)
 	startTask("pause watch", a.watchPauses)
 	startTask("Service routing", a.routeServices)
@@ -354,9 +358,6 @@ func (a *App) runElection(ctx context.Context) error {
 		tasks.Go(func() { a.triggers.Run(termCtx) })
 		if keeper, ok := a.Orchestrator.(orchestrator.NameKeeper); ok {
 			tasks.Go(func() { a.settleClaims(termCtx, keeper) })
-		}
-		if store, ok := a.Orchestrator.(orchestrator.OwnerStore); ok && !a.ReplicasAreLocal {
-			tasks.Go(func() { a.saveOwners(termCtx, store) })
 		}
 		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
 			tasks.Go(func() { maintainer.Maintain(termCtx, a.mayBePaused) })

@@ -43,6 +43,12 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 				Detail:   f.HoldReason,
 			})
 		}
+		if !functions[name].KeptStoppedSince.IsZero() {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_STOPPED_BY_USER, Function: name})
+		}
+		if container := functions[name].RegularlyKilled; container != "" {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KILLED_AT_STOPS, Function: name, Detail: container})
+		}
 		if functions[name].CompetesWithKEDA {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: name})
 		}

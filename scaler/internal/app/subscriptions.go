@@ -72,6 +72,7 @@ func (a *App) onAssignedWake(msg []byte, _ string) {
 	var wake wire.Wake
 	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
 		a.waker.WakeNow(wake.GetFunctions())
+		a.noteOperatorWake(&wake)
 	}
 }
 

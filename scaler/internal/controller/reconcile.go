@@ -222,6 +222,7 @@ func (t *leaderTerm) updateDecisionInputs(
 			ManagedBy:          fn.ManagedBy,
 			ExternalAutoscaler: fn.ExternalAutoscaler,
 			StoppedByUser:      fn.StoppedByUser,
+			KeptStoppedSince:   fn.KeptStoppedSince,
 			ExitedSuccessfully: fn.RanToCompletion,
 			RequestedReplicas:  st.refreshScale(fn).DesiredReplicas,
 			ReadyReplicas:      fn.ReadyReplicas(),
@@ -328,9 +329,10 @@ func (t *leaderTerm) updateActivity(now time.Time, fn *workload.Function, st *fu
 	input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.KeptAwakeUntil)
 	// Note the time for saving in the queue, so that the next leader can continue the idle timeout. Until
 	// the queue's state has been read, activeAt lacks the stored time and may be wrong. Calls can wait for
-	// an absent worker or a paused function for days. The next leader sees them in the queue, so their
+	// an absent worker, or a paused or stopped function, for days. The next leader sees them in the queue, so their
 	// waiting is not saved, and the queue's log stays idle.
-	isStalled := calls.Queued > 0 && (input.Paused || (fn.Kind == wire.KindWorker && len(fn.Replicas) == 0))
+	staysDown := input.Paused || !input.KeptStoppedSince.IsZero()
+	isStalled := calls.Queued > 0 && (staysDown || (fn.Kind == wire.KindWorker && len(fn.Replicas) == 0))
 	activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt)
 	if !isStalled && !t.queueState.readAt.IsZero() && activeAt.After(t.activityToSave[input.Name]) {
 		t.activityToSave[input.Name] = activeAt

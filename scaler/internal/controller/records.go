@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
@@ -37,6 +38,7 @@ type recordInputs struct {
 	unavailableReasons     []string
 	portFailures           []string
 	blockingPausedFunction string
+	blockingStop           decide.UserStop
 	groupHolder            string
 	keepAwakeStatus        wire.KeepAwake
 }
@@ -95,6 +97,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		longestDrain:       t.longestDrain(st),
 		operatorStop:       st.operatorStop(),
 		yieldsGroup:        st.yieldsGroup(),
+		blockingStop:       st.decision.BlockingStop,
 	}
 	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
@@ -107,7 +110,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
 		maps.Equal(st.lastPublished.orders, inputs.orders) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
 		st.lastPublished.promptWakes == inputs.promptWakes && st.lastPublished.yieldsGroup == inputs.yieldsGroup &&
-		st.lastPublished.longestDrain == inputs.longestDrain &&
+		st.lastPublished.longestDrain == inputs.longestDrain && st.lastPublished.blockingStop == inputs.blockingStop &&
 		proto.Equal(st.lastPublished.operatorStop, inputs.operatorStop) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
@@ -144,6 +147,10 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.YieldsGroup = inputs.yieldsGroup
 	newRecord.LongestDrainMs = uint64(inputs.longestDrain.Milliseconds())
 	newRecord.PausedBy = inputs.blockingPausedFunction
+	if stop := inputs.blockingStop; stop.Function != "" {
+		newRecord.StoppedBy = stop.Function
+		newRecord.StoppedAtUnixMs = stop.Since.UnixMilli()
+	}
 	newRecord.GroupHolder = inputs.groupHolder
 	newRecord.WakeLoop = uint32(inputs.promptWakes)
 	newRecord.KeepAwake = inputs.keepAwakeStatus

@@ -20,7 +20,10 @@ func (t *leaderTerm) updateRecordsWithoutWorkload(
 ) (records []*wire.FunctionRecord) {
 	names := t.Workloads.TakeWorkerChanges()
 	if workloads != t.lastWorkloads { // a function can disappear only when the snapshot is replaced
-		records = t.Publisher.SetDeletedFunctions(now, t.lastWorkloads, workloads)
+		if record := t.Publisher.SetVacantHosts(now, workloads.VacantHosts); record != nil { // before its function goes
+			records = append(records, record)
+		}
+		records = append(records, t.Publisher.SetDeletedFunctions(now, t.lastWorkloads, workloads)...)
 		t.lastWorkloads = workloads
 		for name := range t.states {
 			if workloads.Functions[name] == nil {

@@ -20,7 +20,7 @@ type Kind int
 const (
 	NoChange       Kind = iota // the function keeps its current replica count
 	ScaleUp                    // scale up for a wake or for ReplicasMin
-	Unmanaged                  // SlimFaas does not scale it: it is misconfigured, has exited, or is scaled externally
+	Unmanaged                  // SlimFaas does not scale it: it is misconfigured, stopped, completed or scaled externally
 	IdleScaleDown              // the idle timeout has passed
 	ManualOverride             // an operator pinned the count
 	Pause                      // an operator paused the function
@@ -63,6 +63,8 @@ type Decision struct {
 	// BlockingPausedFunction names the paused function that prevents calls: this one, or a dependency without
 	// which it cannot start.
 	BlockingPausedFunction string
+	// BlockingStop is like BlockingPausedFunction, for a function that is kept stopped.
+	BlockingStop UserStop
 	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
 	// or is scaled by something else.
 	Scaling *scale.Decision
@@ -412,7 +414,7 @@ func earliest(a, b time.Time) time.Time {
 // because only the leading scaler knows whose turn it is.
 func (ev *Evaluator) NextToStart(name string) []string {
 	f, known := ev.byName[name]
-	if !known || f.HasInvalidConfig || f.ExternallyManaged || f.Paused {
+	if !known || f.HasInvalidConfig || f.ExternallyManaged || f.Paused || f.isKeptStopped() {
 		return nil
 	}
 	var startable []string

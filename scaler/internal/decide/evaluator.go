@@ -17,9 +17,10 @@ type Evaluator struct {
 	needs  map[string]wakeNeed
 	cycles map[string][]string // for each function on a DependsOn cycle, the cycle's members
 
-	anyPaused   bool
-	liftedStops map[string]bool // see liftUserStops
-	suggest     wire.Suggester
+	anyPaused      bool
+	anyKeptStopped bool
+	liftedStops    map[string]bool // see liftUserStops
+	suggest        wire.Suggester
 }
 
 // wakeNeed is what keeps a function awake: its own work and that of the functions that depend on it.
@@ -43,6 +44,7 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 	for _, f := range functions {
 		evaluator.byName[f.Name] = f
 		evaluator.anyPaused = evaluator.anyPaused || f.Paused
+		evaluator.anyKeptStopped = evaluator.anyKeptStopped || f.isKeptStopped()
 		if f.NameIsAmbiguous {
 			evaluator.suggest.AmbiguousNames = append(evaluator.suggest.AmbiguousNames, f.Name)
 		}
@@ -83,6 +85,9 @@ func (ev *Evaluator) addDeploymentNeeds(functions []*Function) {
 func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 	if f.Paused { // its waiting calls must not keep its dependencies awake
 		return wakeNeed{}
+	}
+	if f.isKeptStopped() {
+		return ev.needWhileKeptStopped(f)
 	}
 	n := wakeNeed{
 		cause: ev.wakeCause(f),
@@ -315,6 +320,10 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 			warnings = append(warnings, "DependsOn lists "+name+", which cannot start and is treated as ready")
 		case dep.HasInvalidConfig:
 			warnings = append(warnings, "DependsOn lists "+name+", which has invalid annotations and is treated as ready")
+		case dep.isKeptStopped():
+			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: this function cannot wake "+
+				"until you start that one, for example with "+ev.suggest.Command("wake", name))
+			unready = append(unready, name)
 		case dep.ExitedSuccessfully:
 		case ev.staysStopped(dep) && dep.RequestedReplicas == 0:
 			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, for "+

@@ -47,6 +47,8 @@ type Function struct {
 	// StoppedByUser is true if the function was stopped outside SlimFaas. Only a call, a wake or an operator
 	// starts it again; rules such as ReplicasMin do not.
 	StoppedByUser bool
+	// KeptStoppedSince is the time of such a stop if nothing here may undo it, and otherwise zero.
+	KeptStoppedSince time.Time
 	// WasUndoingUserStop is the previous decision's UndoesUserStop.
 	WasUndoingUserStop bool
 	// WasAsleep is true if no replica was requested at the previous decision. A wake often precedes the next one.

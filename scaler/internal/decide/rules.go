@@ -60,6 +60,9 @@ func (ev *Evaluator) decideUnmanaged(f *Function) (d Decision, isUnmanaged bool)
 			WhatWouldChangeIt: "SlimFaas does not change its replica count",
 		}, true
 	}
+	if f.isKeptStopped() {
+		return ev.decideKeptStopped(f), true
+	}
 	if f.ExitedSuccessfully && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f).code != function.CodeWoken {
 		return Decision{
 			Kind:              Unmanaged,
@@ -96,6 +99,7 @@ func (ev *Evaluator) depsBlockingStart(f *Function, unreadyDeps []string) []stri
 // holdCallsForDependencies names the dependencies because of which calls to f wait or are refused.
 func (ev *Evaluator) holdCallsForDependencies(f *Function, d *Decision, unreadyDeps []string) {
 	d.BlockingPausedFunction = ev.pausedDependency(f)
+	d.BlockingStop = ev.stoppedDependency(f)
 	for _, name := range unreadyDeps {
 		dep := ev.byName[name]
 		if f.RequestedReplicas == 0 || !ev.blocksCalls(dep) { // if f is asleep, the dependency delays only its start

@@ -1,6 +1,7 @@
 package decide_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -123,6 +124,66 @@ func TestFailedDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
 				t.Errorf("db has failed for %q: app with %d replicas is held = %t, want %t: %+v",
 					failedFor, requested, isHeld, wantHeld, d)
 			}
+		}
+	}
+}
+
+func keepStopped(f *decide.Function) {
+	f.StoppedByUser = true
+	f.KeptStoppedSince = ago(time.Second)
+}
+
+func TestNothingStartsAFunctionThatIsKeptStopped(t *testing.T) {
+	t.Parallel()
+	for name, edit := range map[string]func(db, app *decide.Function){
+		"a call":        func(db, _ *decide.Function) { db.OpenCalls.WaitingForReplica = 1 },
+		"an async call": func(db, _ *decide.Function) { db.AsyncCalls.Queued = 1 },
+		"a wake":        func(db, _ *decide.Function) { db.LastWakeRequestAt = noon },
+		"wake-all":      func(db, _ *decide.Function) { db.KeepAwakeStage = decide.WakeIgnoringDependencies },
+		"a minimum":     func(db, _ *decide.Function) { db.Spec.ReplicasMin = 1 },
+		"an override": func(db, _ *decide.Function) {
+			db.ReplicaOverride = &decide.Override{Replicas: 1, ExpiresAt: noon.Add(time.Hour)}
+		},
+		"a dependent": func(_, app *decide.Function) { app.OpenCalls.WaitingForReplica = 1 },
+	} {
+		cache := newFunction("cache", nil)
+		db := newFunction("db", keepStopped)
+		db.Spec.DependsOn = []string{"cache"}
+		api := newFunction("api", func(f *decide.Function) { f.Spec.DependsOn = []string{"db"} })
+		app := newFunction("app", func(f *decide.Function) { f.Spec.DependsOn = []string{"api"} })
+		edit(db, app)
+		evaluator := decide.NewEvaluator(noon, []*decide.Function{api, app, cache, db})
+		want := decide.UserStop{Function: "db", Since: db.KeptStoppedSince}
+		for _, f := range []*decide.Function{db, api, app} {
+			if d := evaluator.Decide(f); d.Replicas != 0 || d.BlockingStop != want {
+				t.Errorf("%s: %s gets %d replicas and BlockingStop %v, want 0 and %v",
+					name, f.Name, d.Replicas, d.BlockingStop, want)
+			}
+			if got := evaluator.NextToStart(f.Name); slices.Contains(got, "db") {
+				t.Errorf("%s: NextToStart(%s) = %q, want no db", name, f.Name, got)
+			}
+		}
+		if d := evaluator.Decide(cache); d.Replicas != 0 && name != "a dependent" {
+			t.Errorf("%s: the dependency of db gets %d replicas (%s), want 0", name, d.Replicas, d.Reason)
+		}
+	}
+}
+
+// A restart begins like a stop, and the application needs its database right afterwards.
+func TestDependencyOutlastsTheStopOfItsDependent(t *testing.T) {
+	t.Parallel()
+	for stoppedAgo, want := range map[time.Duration]int{time.Second: 1, 35 * time.Second: 1, 41 * time.Second: 0} {
+		db := newFunction("db", func(f *decide.Function) {
+			f.RequestedReplicas = 1
+			f.ReadyReplicas = 1
+		})
+		app := newFunction("app", keepStopped)
+		app.KeptStoppedSince = ago(stoppedAgo)
+		app.LastObservedActivityAt = noon
+		app.AsyncCalls.Queued = 1
+		app.Spec.DependsOn = []string{"db"}
+		if d := decide.NewEvaluator(noon, []*decide.Function{app, db}).Decide(db); d.Replicas != want {
+			t.Errorf("Replicas of db %v after the stop = %d (%s), want %d", stoppedAgo, d.Replicas, d.Reason, want)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (ev *Evaluator) finishGroupWakes(functions []*Function, groupNeeds map[func
 	starts := map[function.GroupID]wakeNeed{}
 	for _, f := range functions {
 		id := f.WakeGroupID()
-		if id.Name == "" || f.Paused || f.HasInvalidConfig || f.ExitedSuccessfully {
+		if id.Name == "" || f.Paused || f.isKeptStopped() || f.HasInvalidConfig || f.ExitedSuccessfully {
 			continue
 		}
 		wokenAt := groupNeeds[id].lastWokenByOthersAt
@@ -88,7 +88,7 @@ func (ev *Evaluator) startingUntil(f *Function, wokenAt time.Time) time.Time {
 
 // adoptNeed merges shared into the need of f. sources describes the functions that shared comes from.
 func (ev *Evaluator) adoptNeed(f *Function, shared wakeNeed, sources string) {
-	if f.Paused || shared.sourceFunction == f.Name {
+	if f.Paused || f.isKeptStopped() || shared.sourceFunction == f.Name {
 		return
 	}
 	need := ev.needs[f.Name]

@@ -64,6 +64,9 @@ func (d *Driver) publishWorkload(w *workload) {
 	if d.workloadByName[w.functionName] != w { // not named yet, or removed
 		return
 	}
+	if !w.currentClaim().equal(w.claim) {
+		d.assignAddresses()
+	}
 	if w.planner.IsOrphaned() {
 		d.publishedState.PublishDeleted(w.orphansToWire())
 		return
@@ -81,10 +84,8 @@ func (d *Driver) publishWorkload(w *workload) {
 	state.FailedFor = d.failedFor(w)
 	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
 	state.Project = w.project
-	entry := d.names[w.service()]
-	state.Alias = entry.Alias()
-	state.OwnedHosts = entry.Hosts
-	state.OwnedPorts = entry.Ports
+	state.Alias = d.names[w.service()].Alias()
+	state.RefusedHosts, state.RefusedPorts = w.refusalsToWire()
 	if w.role == names.Pending {
 		state.ClaimedName = w.name
 	}
@@ -129,6 +130,10 @@ func (w *workload) toWire() wire.LocalWorkload {
 		Finished:         w.planner.HasFinished(),
 		Problems:         w.problems(),
 		StartsWhenCalled: w.planner.StartsWhenCalled(),
+		RegularlyKilled:  w.planner.RegularlyKilled(),
+	}
+	if since := w.planner.KeptStoppedSince(); !since.IsZero() {
+		state.KeptStoppedUnixMs = since.UnixMilli()
 	}
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace = primary.namespace

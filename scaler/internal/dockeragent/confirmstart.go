@@ -13,8 +13,7 @@ import (
 // confirmStart reports whether an action may run the container target, or a clone of it. Otherwise it ends the action.
 //
 // On a busy host, events arrive late, so a hold can expire although Compose has taken its next step. The first start of
-// a container, and any start during a deployment by Compose 1, therefore rests on the current state of its project, and
-// a start after a stop on its current name.
+// a container, and any start during a deployment by Compose 1, therefore rests on the current state of its project.
 func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, target *containerInfo) bool {
 	id, plannedName := target.state.ID, target.state.Name
 	d.mu.Lock()
@@ -22,15 +21,10 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 	isNew := held != nil && held.HasNeverRun
 	mayBeReplaced := a.Kind == plan.Start && d.deployments.MayBeReplaced(time.Now(), id)
 	d.mu.Unlock()
-	var err error
-	switch {
-	case isNew, mayBeReplaced:
-		err = d.refreshProject(ctx, held.Key)
-	case a.FollowsUserStop:
-		d.refreshContainer(ctx, id, false, nil)
-	default:
+	if !isNew && !mayBeReplaced {
 		return true
 	}
+	err := d.refreshProject(ctx, held.Key)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	failureText := ""

@@ -3,13 +3,11 @@ package dockeragent
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/mount"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
@@ -89,11 +87,9 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		OOMKilled:        c.State.OOMKilled,
 		IsBeingRecreated: info.compose.HasTemporaryName,
 		StopTimeout:      stopTimeoutOf(c.Config),
-		NeedsGracePeriod: needsGracePeriod(c),
 		AutoRemove:       c.HostConfig.AutoRemove,
 	}
 	info.state.CreatedAt = info.createdAt
-	info.state.IsFromCompose1 = info.compose.IsFromCompose1
 	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[label.CloneNumber], labels[compose.LabelNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
@@ -140,14 +136,6 @@ func stopTimeoutOf(c *container.Config) time.Duration {
 		return time.Duration(max(*c.StopTimeout, 0)) * time.Second
 	}
 	return compose.DefaultStopTimeout
-}
-
-// needsGracePeriod reports whether a container has a grace period of its own, or can write to a volume or bind mount.
-func needsGracePeriod(c *container.InspectResponse) bool {
-	if _, found := engine.StopTimeoutFromLabel(c.Config); found || c.Config.StopTimeout != nil {
-		return true
-	}
-	return slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && m.Type != mount.TypeTmpfs })
 }
 
 // readHealth reads the container's health, and how to detect its readiness.

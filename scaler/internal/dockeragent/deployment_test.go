@@ -16,7 +16,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -411,29 +410,5 @@ func TestFirstStartDoesNotRelyOnEvents(t *testing.T) {
 	const want = "waits for migrate to complete"
 	if got := d.publishedState.Workload("app").Replicas[0].Detail; !strings.Contains(got, want) {
 		t.Errorf("detail of app = %q, want %q", got, want)
-	}
-}
-
-func TestStartAfterStopDoesNotRelyOnRenameEvent(t *testing.T) {
-	t.Parallel()
-	app := appContainer(0, "", false)
-	app.State.Status = container.StateExited
-	app.State.FinishedAt = engineTime()
-	renamed := *app
-	renamed.Name = "/0123456789ab_wiki-app"
-	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPost {
-			t.Errorf("the engine got POST %s after the rename, want no start", r.URL.Path)
-		}
-		json.NewEncoder(w).Encode(renamed)
-	})
-	d.rootCtx = t.Context()
-	d.engineUnreachable = false
-	d.restoredStopCauses = map[string]plan.StopCause{app.ID: plan.CauseStoppedByUser}
-	observe(d, app)
-	must[wire.LocalScaled](t)(d.Wake(wire.LocalWake{Function: "app"}))
-	d.wg.Wait()
-	if got := d.publishedState.Workload("app").Replicas[0].Name; "/"+got != renamed.Name {
-		t.Errorf("the replica is named %q, want %q", got, renamed.Name)
 	}
 }

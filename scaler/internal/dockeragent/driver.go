@@ -75,7 +75,7 @@ type Driver struct {
 	networkCache    engine.NetworkCache
 	socket          socketMonitor // used only by the goroutine of Run
 
-	mu                  sync.Mutex // guards the fields below; only saveNames blocks while it is held
+	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
 	hasSynced           bool // the first full sync is complete
 	engineUnreachable   bool // the engine is unreachable, so no actions are started
@@ -102,6 +102,7 @@ type Driver struct {
 	names           names.Registry
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
+	addressBook     addressBook
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same short name.
@@ -120,6 +121,10 @@ type workload struct {
 	holdWarning       string                      // likewise; see updateHolds
 	reconcileTimer    *time.Timer
 	loggedDiagnostics string // problems and warnings last logged
+
+	// claim and refusals are as of the last assignAddresses.
+	claim    addressClaim
+	refusals map[names.Address]string
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -156,6 +161,9 @@ func New(o Options) (*Driver, error) {
 	if err := d.loadNames(); err != nil {
 		return nil, err
 	}
+	if err := d.loadOwners(); err != nil {
+		return nil, err
+	}
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{
 		Engine:    engineClient,
@@ -181,6 +189,9 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	if reason := d.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
 		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, localapi.ErrInvalid, reason)
 	}
+	if s.Replicas > 0 && w.isKeptStopped() {
+		return before, fmt.Errorf("scaling %q: %w", s.Function, errKeptStopped)
+	}
 	shouldApply, err := d.publishedState.AdmitScale(s)
 	if shouldApply || (err == nil && s.End) {
 		d.opts.Log.Info("scaling function",
@@ -205,6 +216,9 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	}
 	if isAsleep, err := d.publishedState.AdmitWake(s); !isAsleep {
 		return before, err
+	}
+	if w.isKeptStopped() {
+		return before, fmt.Errorf("waking %q: %w", s.Function, errKeptStopped)
 	}
 	replicas := w.replicasAtStart()
 	d.opts.Log.Info("waking function", "fn", s.Function, "to", replicas)
@@ -381,8 +395,6 @@ func (d *Driver) executeAction(
 			}
 		}
 		return a.ID, d.engine.StopContainer(ctx, a.ID, target.inspected.Config)
-	case plan.Kill:
-		return a.ID, d.engine.KillContainer(ctx, a.ID)
 	case plan.Pause:
 		return a.ID, d.engine.PauseContainer(ctx, a.ID)
 	case plan.Unpause:
@@ -437,6 +449,9 @@ func (d *Driver) removeWorkload(w *workload) {
 	}
 	delete(d.workloads, w.workloadKey)
 	d.recordGone(w.service())
+	if d.hasSynced {
+		d.assignAddresses()
+	}
 	d.unpublish(w)
 	d.republishAll()
 }

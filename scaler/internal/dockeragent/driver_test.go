@@ -97,6 +97,18 @@ func mustWake(t *testing.T, o orchestrator.Orchestrator, name string) {
 	}
 }
 
+// mustWakeAsOperator wakes a function that its user has stopped, which no other wake may start.
+func mustWakeAsOperator(t *testing.T, o orchestrator.Orchestrator, name string) {
+	t.Helper()
+	if _, err := o.Wake(t.Context(), name, "", 1); !errors.Is(err, orchestrator.ErrRefused) {
+		t.Fatalf("Wake(%s) = %v, want %v", name, err, orchestrator.ErrRefused)
+	}
+	if err := o.(orchestrator.UserStopKeeper).EndUserStop(t.Context(), name, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	mustWake(t, o, name)
+}
+
 // The user's own docker commands take effect, and are reported to scalers.
 func TestUserDockerCommandsAreReported(t *testing.T) {
 	env := newEngineEnv(t)
@@ -112,8 +124,8 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	recorder.WaitForWorkload(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool {
 		return w.StoppedByUser && hasReadyReplicas(0)(w)
 	})
-	mustWake(t, scaler, "web")
-	recorder.WaitForWorkload(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
+	mustWakeAsOperator(t, scaler, "web")
+	recorder.WaitForWorkload(t, "web", "to be awake after an operator's wake", func(w orchestrator.Workload) bool {
 		return !w.StoppedByUser && hasReadyReplicas(1)(w)
 	})
 	firstInstance := recorder.Get(t, "web").Replicas[0].IncarnationID

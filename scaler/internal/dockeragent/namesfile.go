@@ -32,7 +32,7 @@ func (d *Driver) loadNames() error {
 		err = json.Unmarshal(encoded, &d.savedNames)
 	}
 	if err != nil {
-		return fmt.Errorf("reading %s: %w; %s", path, err, namesFileRemedy(err))
+		return fmt.Errorf("reading %s: %w; %s", path, err, stateFileRemedy(err, "short names"))
 	}
 	for _, entry := range d.savedNames {
 		d.names[entry.Service] = &entry
@@ -40,12 +40,13 @@ func (d *Driver) loadNames() error {
 	return nil
 }
 
-// namesFileRemedy says what to do about err. Permission is denied after the container's user has changed.
-func namesFileRemedy(err error) string {
+// stateFileRemedy says what to do about err in a file that records the owners of content. Permission is denied after
+// the container's user has changed.
+func stateFileRemedy(err error, content string) string {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Sprintf("make user %d the owner of that directory and its files", os.Getuid())
 	}
-	return "restore the file, or delete it to assign all short names anew"
+	return "restore the file, or delete it to assign all " + content + " anew"
 }
 
 // saveNames writes the names file if its content has changed. After a failure, saveState tries again. The caller

@@ -80,14 +80,3 @@ func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err err
 	d.runs.RequestSync() // the name may be a job's
 	return project, err
 }
-
-// saveOwners stores which function has which host name and edge port, for the scalers after a restart of SlimFaas.
-func (d *Driver) saveOwners(owners wire.LocalOwners) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.names.SetOwners(owners.Hosts, owners.Ports)
-	d.saveNames()
-	for _, w := range d.workloads {
-		d.publishWorkload(w)
-	}
-}

@@ -98,7 +98,7 @@ func TestUnownedNameGoesToOwnProjectAndThenToOldestContainer(t *testing.T) {
 
 func TestUnreadableNamesFileIsNotTakenForDamaged(t *testing.T) {
 	t.Parallel()
-	got := namesFileRemedy(&os.PathError{Op: "open", Err: os.ErrPermission})
+	got := stateFileRemedy(&os.PathError{Op: "open", Err: os.ErrPermission}, "short names")
 	if !strings.Contains(got, "owner") || strings.Contains(got, "delete") {
 		t.Errorf("got %q, want advice that keeps the names", got)
 	}

@@ -3,44 +3,122 @@ package dockeragent
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
-	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestOwnersOutlastTheAgent(t *testing.T) {
+var contestedHosts = []string{"example.com/notes", "notes.example.com"}
+
+// addSite adds the sleeping service app of a project, which claims contestedHosts and the port 6379.
+func addSite(d *Driver, project string) {
+	info := exitedContainer(project + "-app")
+	info.labels[function.AnnotationHost] = strings.Join(contestedHosts, ",")
+	info.labels[function.AnnotationListen] = "6379"
+	info = newContainerInfo(info.inspected, nil, nil)
+	info.project = project
+	info.functionName = "app"
+	info.createdAt = time.Now()
+	d.applyInspection(info.state.ID, info, true, nil)
+}
+
+// startWithSites returns an agent that has found the sites of projects, oldest first.
+func startWithSites(t *testing.T, stateDir string, projects ...string) *Driver {
+	t.Helper()
+	d := newInertDriver(t)
+	d.opts.StateDir = stateDir
+	if err := d.loadNames(); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.loadOwners(); err != nil {
+		t.Fatal(err)
+	}
+	for _, project := range projects {
+		addSite(d, project)
+	}
+	d.nameInitialWorkloads()
+	d.hasSynced = true
+	return d
+}
+
+// expectRefusals checks that the function is refused all its addresses for a reason, or none if reason is empty.
+func expectRefusals(t *testing.T, d *Driver, name, reason string) {
+	t.Helper()
+	state := d.publishedState.Workload(name)
+	if state.Name == "" {
+		t.Fatalf("%s is not published", name)
+	}
+	reasons := slices.Concat(slices.Collect(maps.Values(state.RefusedHosts)), slices.Collect(maps.Values(state.RefusedPorts)))
+	wantCount := len(contestedHosts) + 1
+	if reason == "" {
+		wantCount = 0
+	}
+	if len(reasons) != wantCount || slices.ContainsFunc(reasons, func(r string) bool { return !strings.Contains(r, reason) }) {
+		t.Errorf("refusals of %s = %q, want %d with %q", name, reasons, wantCount, reason)
+	}
+}
+
+func TestAbsentOwnerKeepsItsAddressesAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	start := func() *Driver {
-		d := newInertDriver(t)
-		d.opts.StateDir = dir
-		if err := d.loadNames(); err != nil {
-			t.Fatal(err)
+	d := startWithSites(t, dir, "notes", "copy")
+	expectRefusals(t, d, "app", "")
+	expectRefusals(t, d, "app.copy", "it belongs to app,")
+	d.applyInspection("notes-app", nil, false, nil)
+	for _, d := range []*Driver{d, startWithSites(t, dir, "copy")} {
+		expectRefusals(t, d, "app.copy", "passes only to a running container")
+		if got := d.addressBook.vacantHosts; !slices.Equal(got, contestedHosts) {
+			t.Errorf("vacant hosts = %q, want %q", got, contestedHosts)
 		}
-		addSleepingService(d, "blog", "app")
-		addSleepingService(d, "photos", "app")
-		d.nameInitialWorkloads()
-		return d
+		addSite(d, "notes")
+		expectRefusals(t, d, "app", "")
+		if got := d.addressBook.vacantHosts; len(got) > 0 {
+			t.Errorf("vacant hosts after the owner's return = %q, want none", got)
+		}
 	}
-	const host = "example.com/photos"
-	d := start()
-	for _, owner := range []string{"app", "app.photos"} {
-		d.saveOwners(wire.LocalOwners{Hosts: map[string]string{host: owner}, Ports: map[int]string{6379: owner}})
+}
+
+func TestHostIsVacantOnlyForTheReturnPeriod(t *testing.T) {
+	t.Parallel()
+	d := startWithSites(t, "", "notes")
+	d.applyInspection("notes-app", nil, false, nil)
+	for absence, want := range map[time.Duration]int{names.ReturnPeriod - time.Minute: 2, names.ReturnPeriod + time.Minute: 0} {
+		if got := d.findVacantHosts(time.Now().Add(absence), nil); len(got) != want {
+			t.Errorf("vacant hosts after %v = %q, want %d", absence, got, want)
+		}
 	}
-	for name, d := range map[string]*Driver{"before a restart": d, "after a restart": start()} {
-		owner := d.publishedState.Workload("app.photos")
-		if !slices.Equal(owner.OwnedHosts, []string{host}) {
-			t.Errorf("%s: hosts of the owner = %q, want %s", name, owner.OwnedHosts, host)
-		}
-		if !slices.Equal(owner.OwnedPorts, []int{6379}) {
-			t.Errorf("%s: ports of the owner = %v, want 6379", name, owner.OwnedPorts)
-		}
-		if got := d.publishedState.Workload("app").OwnedHosts; len(got) > 0 {
-			t.Errorf("%s: hosts of the former owner = %q, want none", name, got)
-		}
+}
+
+// SlimFaas 1c472de12 wrote this file on a real engine. The project copy is older, and has the short name.
+func TestOwnersInNamesFileAreKept(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/state-1c472de12")); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		d := startWithSites(t, dir, "copy", "notes")
+		expectRefusals(t, d, "app.notes", "")
+		expectRefusals(t, d, "app", "it belongs to app.notes,")
+	}
+}
+
+func TestDamagedOwnersFileIsAnError(t *testing.T) {
+	t.Parallel()
+	d := newInertDriver(t)
+	d.opts.StateDir = t.TempDir()
+	if err := os.WriteFile(filepath.Join(d.opts.StateDir, ownersFileName), []byte(`{"a.test": [`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.loadOwners(); err == nil || !strings.Contains(err.Error(), "restore the file") {
+		t.Errorf("loadOwners() = %v, want an error that says to restore the file", err)
 	}
 }
 

@@ -50,12 +50,14 @@ func (w *workload) hasClone() bool {
 	return false
 }
 
-func (w *workload) oldestCreationTime() time.Time {
-	oldest := time.Now()
+// oldestCreationTime returns when the first of w's containers was created, or zero if it has none.
+func (w *workload) oldestCreationTime() (oldest time.Time) {
+	isFirst := true
 	for _, info := range w.containers {
-		if info.createdAt.Before(oldest) {
+		if isFirst || info.createdAt.Before(oldest) {
 			oldest = info.createdAt
 		}
+		isFirst = false
 	}
 	return oldest
 }

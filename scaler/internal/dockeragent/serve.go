@@ -38,13 +38,13 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 		d.opts.Log.Info("serving scalers", "socket", listener.Addr().String())
 		// Consumers lists the containers whose memory and CPU usage the API reports.
 		server := localapi.New(localapi.Options{
-			Backend:    d,
-			Runs:       d.runs,
-			Consumers:  d.listConsumers,
-			SaveOwners: d.saveOwners,
-			Token:      token,
-			Name:       "docker",
-			Log:        d.opts.Log,
+			Backend:     d,
+			Runs:        d.runs,
+			Consumers:   d.listConsumers,
+			EndUserStop: d.endUserStop,
+			Token:       token,
+			Name:        "docker",
+			Log:         d.opts.Log,
 		})
 		if err := server.Run(runCtx, listener); err != nil {
 			stop(err)

@@ -48,8 +48,8 @@ func stopsLikeApache(t *testing.T, policy container.RestartPolicyMode) func(*con
 	}
 }
 
-// A container that the user stops stays stopped until it is called, regardless of signal, exit code and
-// timing.
+// A container that the user stops stays stopped until an operator wakes it, regardless of signal, exit
+// code and timing.
 func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	env := newEngineEnv(t)
 	ids := map[string]string{
@@ -108,6 +108,6 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 			t.Errorf("%s is %s after its user has stopped it", name, status)
 		}
 	}
-	mustWake(t, scaler, "apache")
-	recorder.WaitForWorkload(t, "apache", "to be awake after a call", hasReadyReplicas(1))
+	mustWakeAsOperator(t, scaler, "apache")
+	recorder.WaitForWorkload(t, "apache", "to be awake after an operator's wake", hasReadyReplicas(1))
 }

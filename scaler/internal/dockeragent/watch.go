@@ -144,6 +144,8 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
 				w.planner.RecordUnknownSignal(id, at)
+			} else if signalNumber(signal) == unix.SIGKILL {
+				w.planner.RecordKill(id, at)
 			} else if isTerminationSignal(signal, w.containers[id]) {
 				w.planner.RecordTerminationSignal(id, at)
 			}
@@ -398,6 +400,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !isFirstSyncOfConnection {
+		d.assignAddresses() // an owner's time to return may have ended
 		for _, w := range d.workloads {
 			d.publishWorkload(w) // a sleeping function's published state also depends on other functions
 		}
@@ -412,6 +415,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 			}
 		}
 		d.nameInitialWorkloads()
+		d.assignAddresses() // there may be no workload whose publication does it
 		close(d.initialSyncDone)
 	}
 	if d.hasSynced {

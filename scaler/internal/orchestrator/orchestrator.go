@@ -45,6 +45,18 @@ type Diagnoser interface {
 	ExplainMissingFunction(name string) string
 }
 
+// UserStopKeeper is an Orchestrator that sets Workload.KeptStoppedSince.
+type UserStopKeeper interface {
+	// EndUserStop lets Wake and Scale start a function that its user stopped before an operator woke it at wokenAt.
+	EndUserStop(ctx context.Context, function string, wokenAt time.Time) error
+}
+
+// VacantHostSink is a Sink that wants to know the entries of SlimFaas/Host that wait for the return of their owner.
+type VacantHostSink interface {
+	// SetVacantHosts replaces the list.
+	SetVacantHosts(hosts []string)
+}
+
 // Sink receives what Watch sees, from one goroutine at a time. None of its methods may block.
 type Sink interface {
 	// Reset replaces the sink's state with a full snapshot. Anything that is not listed does not exist.
@@ -102,6 +114,10 @@ type Workload struct {
 	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
+	// KeptStoppedSince is the time of such a stop if no call or wake ends it, and otherwise zero. See UserStopKeeper.
+	KeptStoppedSince time.Time
+	// RegularlyKilled names a container that had to be killed at the end of its last grace periods, or is empty.
+	RegularlyKilled string
 	// RanToCompletion means that the workload ran to completion. It counts as ready for its dependents and is never
 	// started.
 	RanToCompletion bool
@@ -149,6 +165,9 @@ type Workload struct {
 	ClaimedName string
 	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
 	IgnoredHosts []string
+	// RefusedHosts and RefusedPorts say why the orchestrator denies it some entries of SlimFaas/Host and edge ports.
+	RefusedHosts map[string]string
+	RefusedPorts map[int]string
 	// Command is the command line of a local process, without secrets. Images are those of the containers.
 	Command string
 	Images  []string

@@ -406,6 +406,7 @@ func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []str
 			FailedFor:          f.FailedFor,
 			ExternalAutoscaler: f.ExternalAutoscaler,
 			StoppedByUser:      f.StoppedByUser,
+			KeptStoppedSince:   f.KeptStoppedSince,
 			ExitedSuccessfully: f.RanToCompletion,
 			Paused:             workloads.IsPaused(f),
 			RequestedReplicas:  f.DesiredReplicas,

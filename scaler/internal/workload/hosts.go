@@ -58,10 +58,10 @@ func (r HostRules) refusalReason(namespace, host string) string {
 	return ""
 }
 
-// assignHosts removes the entries of SlimFaas/Host that a function may not use: because the rules forbid it,
-// another function owns the entry, or another namespace uses the host name. Functions under one host name share
-// cookies and an origin in browsers, so they must trust each other. Each removal becomes a warning, and the
-// function stays reachable by its other names and under /function/.
+// assignHosts removes the entries of SlimFaas/Host that a function may not use: because the rules or the
+// orchestrator forbid it, another function owns the entry, or another namespace uses the host name. Functions under one
+// host name share cookies and an origin in browsers, so they must trust each other. Each removal becomes a warning, and
+// the function stays reachable by its other names and under /function/.
 //
 // previousOwners and the result map entries (host names, with or without a path) to the functions that own them.
 // An owner keeps its entry, since otherwise any older function could take it. A free entry goes to the oldest
@@ -75,7 +75,7 @@ func (r HostRules) assignHosts(
 	// tryAssign gives an entry to f, or returns the reason why f cannot have it.
 	tryAssign := func(f *Function, entry function.HostPath) (reason string) {
 		host := entry.Host
-		if reason := r.refusalReason(f.Namespace, host); reason != "" {
+		if reason := cmp.Or(r.refusalReason(f.Namespace, host), f.RefusedHosts[entry.String()]); reason != "" {
 			return reason
 		}
 		if owner := cmp.Or(owners[entry.String()], f.Name); owner != f.Name {

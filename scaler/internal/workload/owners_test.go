@@ -9,36 +9,29 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestStoredOwnersKeepHostsAndPorts(t *testing.T) {
-	ownedBy := func(name string) orchestrator.Owners {
-		return orchestrator.Owners{Hosts: map[string]string{"notes.example.com": name}, Ports: map[int]string{6379: name}}
-	}
-	var workloads []orchestrator.Workload
-	for _, name := range []string{"copy", "production"} {
-		annotations := map[string]string{
+func TestOrchestratorsRefusalTakesPrecedenceOverAge(t *testing.T) {
+	const host, port = "notes.example.com", 6379
+	claimant := func(name string, isRefused bool) orchestrator.Workload {
+		w := orchestrator.Workload{Key: name, Name: name, Annotations: map[string]string{
 			function.AnnotationFunction: "true",
-			function.AnnotationHost:     "notes.example.com",
+			function.AnnotationHost:     host,
 			function.AnnotationListen:   "6379/tcp",
+		}}
+		if isRefused {
+			w.RefusedHosts = map[string]string{host: "it is kept"}
+			w.RefusedPorts = map[int]string{port: "it is kept"}
 		}
-		workloads = append(workloads, orchestrator.Workload{Key: name, Name: name, Annotations: annotations})
+		return w
 	}
-	for name, c := range map[string]struct {
-		storedAtEachConnect []orchestrator.Owners
-		want                string
-	}{
-		"nothing is stored":        {[]orchestrator.Owners{{}}, "copy"},
-		"the owner is stored":      {[]orchestrator.Owners{ownedBy("production")}, "production"},
-		"the stored owner is gone": {[]orchestrator.Owners{ownedBy("gone")}, "copy"},
-		"the store is outdated":    {[]orchestrator.Owners{ownedBy("production"), ownedBy("copy")}, "production"},
-	} {
-		s := New(time.Now, slog.New(slog.DiscardHandler))
-		for _, stored := range c.storedAtEachConnect {
-			s.RestoreOwners(stored)
-			s.Snapshot() // another goroutine may take one at any time
-			s.Reset(workloads, nil)
-		}
-		if got := s.Snapshot().Owners; !got.Equal(ownedBy(c.want)) {
-			t.Errorf("%s: owners = %v, want %s for both", name, got, c.want)
+	s := New(time.Now, slog.New(slog.DiscardHandler))
+	for _, owner := range []string{"production", "", "copy", "production"} {
+		s.Reset([]orchestrator.Workload{claimant("copy", owner != "copy"), claimant("production", owner != "production")}, nil)
+		for name, f := range s.Snapshot().Functions {
+			want := name == owner
+			if f.Spec.OwnsHost(host) != want || (len(f.Ports) == 1) != want || (len(f.Warnings) == 0) != want {
+				t.Errorf("%s has the hosts %q, the ports %v and the warnings %q, want %q to be the owner",
+					name, f.Spec.Hosts, f.Ports, f.Warnings, owner)
+			}
 		}
 	}
 }

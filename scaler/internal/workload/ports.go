@@ -88,11 +88,13 @@ func (f *Function) claimedPorts() []Port {
 	return ports
 }
 
-// portRefusal returns why the function may not have a port even if nobody else claims it, or "".
+// portRefusal returns why the function may not have a port, whichever other functions this scaler knows, or "".
 func (f *Function) portRefusal(port Port, serviceRange function.PortRanges) string {
 	switch isReserved := serviceRange.Contains(port.Port); {
 	case f.Kind == wire.KindWorker:
 		return "workers receive calls over their own connection and have no ports"
+	case f.RefusedPorts[port.Port] != "":
+		return f.RefusedPorts[port.Port]
 	case f.SharesHostAddress ||
 		slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.HasSharedAddress }):
 		return "its replicas share their host's address or another container's, so the port could lead to any program " +

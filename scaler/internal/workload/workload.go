@@ -100,7 +100,7 @@ type Snapshot struct {
 	WatchGeneration int                  // how many times the watch has connected
 	GroupMembers    []string             // the sorted names of the functions in exclusive groups
 	Deleted         map[string]*Function // deleted functions whose replicas are still stopping, by key
-	Owners          orchestrator.Owners  // of the host names and edge ports
+	VacantHosts     []string             // see orchestrator.VacantHostSink
 
 	pauses      pauseState
 	nameByAlias map[string]string
@@ -139,10 +139,10 @@ type Set struct {
 	snapshot                  *Snapshot // nil if it must be rebuilt
 	// hostOwners maps each entry of SlimFaas/Host to its function, and portOwners each edge port, as of the last
 	// Snapshot.
-	hostOwners   map[string]string
-	portOwners   map[int]string
-	storedOwners orchestrator.Owners // see RestoreOwners
-	watchers     []notify.Signal
+	hostOwners  map[string]string
+	portOwners  map[int]string
+	vacantHosts []string
+	watchers    []notify.Signal
 	// formerReplicas identifies the replicas of deleted workloads whose annotations are not known.
 	formerReplicas map[replicaAddress]function.Trust
 
@@ -197,6 +197,16 @@ func (s *Set) InheritHosts(owners map[string]string) {
 	s.invalidateSnapshot()
 }
 
+var _ orchestrator.VacantHostSink = (*Set)(nil)
+
+// SetVacantHosts implements orchestrator.VacantHostSink.
+func (s *Set) SetVacantHosts(hosts []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.vacantHosts = hosts
+	s.invalidateSnapshot()
+}
+
 func (s *Set) buildSnapshot() *Snapshot {
 	snapshot := &Snapshot{
 		Functions:       make(map[string]*Function, len(s.byKey)),
@@ -207,6 +217,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 		WorkersUnknown:  s.workersUnknown,
 		pauses:          s.pauses,
 		Deleted:         s.deletedFunctions(),
+		VacantHosts:     s.vacantHosts,
 		nameByAlias:     map[string]string{},
 	}
 	for _, fn := range s.byKey {
@@ -238,7 +249,6 @@ func (s *Set) buildSnapshot() *Snapshot {
 	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
 	warnAboutUnusedAllowLists(snapshot.Functions, len(s.ServicePorts) > 0)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
-	snapshot.Owners = orchestrator.Owners{Hosts: s.hostOwners, Ports: s.portOwners}
 	return snapshot
 }
 
@@ -272,8 +282,6 @@ func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	for _, component := range components {
 		s.setComponent(component)
 	}
-	s.hostOwners = mergeOwners(s.storedOwners.Hosts, s.hostOwners)
-	s.portOwners = mergeOwners(s.storedOwners.Ports, s.portOwners)
 	s.synced = true
 	s.watchConnected = true
 	s.watchGeneration++

@@ -166,14 +166,6 @@ func (e *Client) StopContainer(ctx context.Context, id string, config *container
 	return err
 }
 
-// KillContainer sends SIGKILL to a container.
-func (e *Client) KillContainer(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
-	defer cancel()
-	_, err := e.API().ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "SIGKILL"})
-	return err
-}
-
 // PauseContainer freezes a container's processes.
 func (e *Client) PauseContainer(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)

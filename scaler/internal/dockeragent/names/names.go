@@ -1,4 +1,5 @@
-// Package names decides under which names the services of Compose projects are functions or jobs.
+// Package names decides under which names the services of Compose projects are functions or jobs, and which service
+// has a host name or an edge port.
 //
 // Every service has a qualified name, such as app.wiki, and at most one project has the short name, app. The queue
 // stores calls under the function's name, so that name never changes while the function serves calls. Its other name
@@ -59,7 +60,7 @@ type Entry struct {
 	GoneAt        time.Time `json:"goneAt,omitzero"` // zero while it has a container
 	// Remedy says how to bring the service back. It is set if the service was asleep when it was last seen.
 	Remedy string `json:"remedy,omitempty"`
-	// Hosts and Ports are the entries of SlimFaas/Host and the edge ports that it owns, sorted.
+	// Hosts and Ports are how earlier releases stored its addresses. See Owners.Import.
 	Hosts []string `json:"hosts,omitempty"`
 	Ports []int    `json:"ports,omitempty"`
 }
@@ -97,23 +98,6 @@ func (r Registry) Entries() []Entry {
 	}
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.QualifiedName, b.QualifiedName) })
 	return entries
-}
-
-// SetOwners replaces the Hosts and Ports of all services. The arguments map them to function names.
-func (r Registry) SetOwners(hosts map[string]string, ports map[int]string) {
-	hostsByFunction, portsByFunction := groupByOwner(hosts), groupByOwner(ports)
-	for _, e := range r {
-		e.Hosts = hostsByFunction[e.FunctionName()]
-		e.Ports = portsByFunction[e.FunctionName()]
-	}
-}
-
-func groupByOwner[K cmp.Ordered](owners map[K]string) map[string][]K {
-	owned := map[string][]K{}
-	for _, key := range slices.Sorted(maps.Keys(owners)) {
-		owned[owners[key]] = append(owned[owners[key]], key)
-	}
-	return owned
 }
 
 // holder returns the service to which a short or qualified name belongs, or nil.

@@ -8,15 +8,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 )
 
-const (
-	// earlyKillDelay applies when a container's start is requested while its stop is still in progress. If it
-	// has not exited this long after the request, it is killed, so that it can restart sooner.
-	earlyKillDelay = 500 * time.Millisecond
-	// minTimeSavedByKill is how much sooner than the container engine's own kill, at the end of the stop
-	// timeout, an early kill must come to be worth sending.
-	minTimeSavedByKill = time.Second
-)
-
 // BeginActions returns the actions to send to the engine now, and the latest time at which to call BeginActions
 // again, or zero if there is none. Each action counts as in progress until it is passed to
 // RecordActionResult.
@@ -28,7 +19,7 @@ func (f *Function) BeginActions(now time.Time) (actions []Action, nextCallAt tim
 		// running. Run its replacement instead.
 		if successor := f.successorOf(ctr); successor != nil && ctr.shouldRun {
 			ctr.shouldRun = false
-			successor.shouldRun = true
+			successor.shouldRun = !successor.isKeptStopped()
 			ctr.forceStop = true // a wake may have started it just after Compose stopped it
 		}
 	}
@@ -40,19 +31,10 @@ func (f *Function) BeginActions(now time.Time) (actions []Action, nextCallAt tim
 		case now.Before(dueAt):
 			nextCallAt = earlierDeadline(nextCallAt, dueAt)
 		default:
-			if kind == Kill {
-				ctr.killSent = true
-			} else {
-				ctr.actionInProgress = true
-				ctr.action = kind
-				ctr.actionStartedAt = now
-			}
-			actions = append(actions, Action{
-				Kind:            kind,
-				ID:              ctr.ID,
-				Number:          ctr.ReplicaNumber,
-				FollowsUserStop: kind == Start && ctr.stopCause == CauseStoppedByUser,
-			})
+			ctr.actionInProgress = true
+			ctr.action = kind
+			ctr.actionStartedAt = now
+			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.ReplicaNumber})
 		}
 	}
 	for _, number := range slices.Sorted(maps.Keys(f.pendingClones)) {
@@ -116,18 +98,9 @@ func (f *Function) replaceStaleClones() {
 // nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
 // to do.
 func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt time.Time, ok bool) {
-	if ctr.actionInProgress {
-		// The engine ignores a start while it is stopping the container. A stopping container has no calls in
-		// flight, so it may be killed to restart sooner.
-		killAt := ctr.startRequestedAt.Add(earlyKillDelay)
-		engineKillsAt := ctr.actionStartedAt.Add(ctr.StopTimeout)
-		// Compose 1 is about to remove a container that a wake has started between its stop and its rename.
-		blocksCompose := ctr.IsFromCompose1 && ctr.IsBeingRecreated && ctr.actionStartedAt.Before(ctr.awaitComposeUntil)
-		isUrgent := ctr.shouldRun || blocksCompose
-		return Kill, killAt, ctr.action == Stop && isUrgent && !ctr.killSent && !ctr.NeedsGracePeriod &&
-			engineKillsAt.Sub(killAt) > minTimeSavedByKill
-	}
 	switch {
+	case ctr.actionInProgress: // a stop gets its whole grace period, even if the container is wanted again
+		return 0, dueAt, false
 	case ctr.Status == Removing, ctr.IsClone && f.creations[ctr.ReplicaNumber] > 0:
 		return 0, dueAt, false
 	case ctr.shouldRun && ctr.Status == Paused:
@@ -166,11 +139,10 @@ func (f *Function) RecordActionResult(now time.Time, a Action, errorText string)
 		return
 	}
 	ctr := f.containers[a.ID]
-	if ctr == nil || a.Kind == Kill {
+	if ctr == nil {
 		return
 	}
 	ctr.actionInProgress = false
-	ctr.killSent = false
 	ctr.wokeBeforeRename = ctr.wokeBeforeRename && ctr.isUp()
 	if errorText == "" {
 		ctr.failureCount = 0

@@ -3,7 +3,7 @@
 // Docker has no desired replica count, so this package tracks for each container whether it is wanted, that
 // is, whether it should run. From the engine's events it infers who stopped or started a container: the
 // Docker agent, the container itself, or anyone else. The last is called the user, whose actions take
-// precedence.
+// precedence: a container that the user stops is kept stopped.
 //
 // Originals are the containers that the user created, and clones are the copies that the agent creates for
 // additional replicas. The package is pure: it does no I/O, and callers pass in the time.
@@ -56,17 +56,12 @@ type Container struct {
 	// IsBeingRecreated means that this is the old or new container of a service that Compose is recreating.
 	// Compose itself starts or removes such a container.
 	IsBeingRecreated bool
-	// IsFromCompose1 means that nothing announces a replacement of the container before it is stopped.
-	IsFromCompose1 bool
 	// WasReady means that the container has been ready since its last start, so it is a server rather than a
 	// task that runs to completion.
 	WasReady bool
 	// StopTimeout is how long the engine waits after the stop signal before it kills the container.
 	// It is 0 for Docker's stop timeouts 0 (kill at once) and -1 (never kill).
 	StopTimeout time.Duration
-	// NeedsGracePeriod means that the container may save data while it stops. Any other container is killed early if
-	// it is wanted again during its stop, because many programs ignore the stop signal when they run as PID 1.
-	NeedsGracePeriod bool
 }
 
 // Primary returns the container whose labels configure a function, and which its clones copy. It returns nil if none of
@@ -120,7 +115,6 @@ type ActionKind int
 const (
 	Start ActionKind = iota
 	Stop
-	Kill
 	Pause
 	Unpause
 	Remove
@@ -128,7 +122,7 @@ const (
 )
 
 func (k ActionKind) String() string {
-	return [...]string{"start", "stop", "kill", "pause", "unpause", "remove", "clone"}[k]
+	return [...]string{"start", "stop", "pause", "unpause", "remove", "clone"}[k]
 }
 
 // Action is one request to the engine. Its outcome must be passed to Function.RecordActionResult.
@@ -137,6 +131,4 @@ type Action struct {
 	ID   string // of the container; empty for CreateClone
 	// Number is the number of the clone to create.
 	Number int
-	// FollowsUserStop means that whoever stopped the container may be about to replace it.
-	FollowsUserStop bool
 }

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
@@ -12,8 +11,11 @@ import (
 // exit code was 0.
 func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventMissed bool) {
 	switch {
+	case ctr.hasExitedOnStopSignal(): // even if the agent has begun to put it to sleep since
+		f.markStoppedByUser(now, ctr)
 	case ctr.actionInProgress && ctr.action != Start && ctr.action != Unpause, !ctr.shouldRun:
 		ctr.stopCause = CauseStoppedByAgent
+		ctr.countKill()
 		if ctr.delayRemoval {
 			ctr.nextActionAt = now.Add(delayAfterUserStop)
 		}
@@ -43,6 +45,32 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventM
 	}
 }
 
+// hasExitedOnStopSignal reports whether someone else sent the container a stop signal, and it exited within its grace
+// period or was killed at the end of it.
+func (ctr *trackedContainer) hasExitedOnStopSignal() bool {
+	return ctr.stopSignalAt.After(ctr.StartedAt) && ctr.ExitedAt.Sub(ctr.stopSignalAt) < ctr.StopTimeout+maxKillDelay
+}
+
+// countKill updates killedStops after an exit that the agent has asked for.
+func (ctr *trackedContainer) countKill() {
+	const killed = 128 + 9 // SIGKILL
+	if ctr.isStopping() && ctr.ExitCode == killed && !ctr.OOMKilled && ctr.StopTimeout > 0 {
+		ctr.killedStops++
+	} else {
+		ctr.killedStops = 0
+	}
+}
+
+// RegularlyKilled returns the name of an original that had to be killed at its last two stops, or "".
+func (f *Function) RegularlyKilled() string {
+	for _, ctr := range f.originals() {
+		if ctr.killedStops > 1 {
+			return ctr.Name
+		}
+	}
+	return ""
+}
+
 // hasCrashedAfterSignal reports whether the container has failed long after a signal that it survived. Podman
 // attributes every exit after a signal to a request, so only the exit code tells a crash from a stop.
 func (ctr *trackedContainer) hasCrashedAfterSignal() bool {
@@ -52,9 +80,17 @@ func (ctr *trackedContainer) hasCrashedAfterSignal() bool {
 	return hasSurvived && ctr.ExitCode != 0 && ctr.ExitCode != terminated
 }
 
-// RecordTerminationSignal records that a container got a termination signal at the given engine time. It
-// ignores signals that result from the agent's own stop.
+// RecordTerminationSignal records that a container got a termination signal other than SIGKILL at the given engine
+// time. It ignores signals that result from the agent's own stop.
 func (f *Function) RecordTerminationSignal(id string, at time.Time) {
+	if ctr := f.containers[id]; ctr != nil && !ctr.isStopping() {
+		ctr.signaledAt = at
+		ctr.stopSignalAt = at
+	}
+}
+
+// RecordKill is RecordTerminationSignal for SIGKILL.
+func (f *Function) RecordKill(id string, at time.Time) {
 	if ctr := f.containers[id]; ctr != nil && !ctr.isStopping() {
 		ctr.signaledAt = at
 	}
@@ -103,10 +139,10 @@ func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 // the clones are stopped too, because Compose does not show them to the user.
 func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
 	ctr.shouldRun, ctr.stopCause, ctr.nextActionAt = false, CauseStoppedByUser, now.Add(delayAfterUserStop)
-	if ctr.IsFromCompose1 {
-		ctr.nextActionAt = now.Add(delayAfterCompose1Stop)
+	if !f.mayEndEarlierStop(ctr) {
+		f.keepStopped(ctr, ctr.recentExitTime(now))
 	}
-	if ctr.IsClone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.shouldRun }) {
+	if ctr.IsClone || f.hasWantedOriginal() {
 		return
 	}
 	clear(f.pendingClones)
@@ -135,6 +171,7 @@ func (f *Function) RecordDisconnect(shutdownStartedAt time.Time) {
 		if !ctr.shouldRun && ctr.stopCause == CauseStoppedByUser && ctr.signaledAt.After(shutdownStartedAt) {
 			ctr.shouldRun = true
 			ctr.stopCause = CauseCrash
+			f.release(ctr)
 		}
 	}
 }

@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// delayAfterUserStop delays restarting a container that the user has just stopped. Compose stops a container
-	// just before removing it, and fails if it is running again.
+	// delayAfterUserStop delays the next action on a container that the user has just stopped. Compose stops a
+	// container just before removing it, and fails if it is gone or running again.
 	delayAfterUserStop = time.Second
-	// delayAfterCompose1Stop is the same for Compose 1, which renames the container next, and never forces its removal.
-	delayAfterCompose1Stop = 5 * time.Second
 	// maxStopEventDelay is how long after a container's die event the engine may send the stop event, which
 	// shows that the exit was requested.
 	maxStopEventDelay = 250 * time.Millisecond
 	// maxPodmanStopEventDelay is the same for Podman, which is slower because separate helper processes
 	// report the exit and the stop.
 	maxPodmanStopEventDelay = 2 * time.Second
+	// maxKillDelay is how long after the end of its grace period a killed container may take to exit.
+	maxKillDelay = 2 * time.Second
 	// RecreateTimeout is how long Compose may take to recreate a container. One that keeps its temporary name
 	// for longer was left by a failed Compose command, and may be started.
 	RecreateTimeout = time.Minute
@@ -53,6 +53,8 @@ type Function struct {
 	// creations counts the CreateClone actions in progress, by number. A clone exists before it has all its networks.
 	creations     map[int]int
 	isScaleCapped bool // the last Scale asked for more replicas than are possible
+
+	operatorWakeAt time.Time // see EndUserStops
 }
 
 // trackedContainer is a container's observed state together with its desired state and history.
@@ -74,15 +76,19 @@ type trackedContainer struct {
 	actionInProgress bool
 	action           ActionKind // the action in progress, or the last one
 	actionStartedAt  time.Time
-	startRequestedAt time.Time // when it was last made wanted, possibly during a stop
-	killSent         bool      // it was killed to cut that stop short
+
+	keptStoppedSince time.Time // when the user stopped it; zero if the agent may start it
+	wasStoppedLast   bool      // no other original was wanted at that time, and none has been started since
+	foundRunningAt   time.Time // when a listing first showed it, if it was running by then
 
 	signaledAt      time.Time // engine time of the last termination signal that the agent did not send
+	stopSignalAt    time.Time // the same, without SIGKILL
 	diedAt          time.Time // engine time of the last die event
 	unknownSignalAt time.Time // engine time of the last signal whose number Podman did not report
 	sawCleanupEvent bool      // Podman has cleaned up after the last exit
 
 	pauseCount   int
+	killedStops  int // consecutive stops by the agent that ended with a kill
 	crashCount   int
 	failedStarts int       // crashes since it was made wanted or last served for a while
 	failureCount int       // consecutive failed actions
@@ -93,7 +99,7 @@ type trackedContainer struct {
 // isStopping reports whether the agent is stopping or removing the container. It must then receive no calls,
 // even if it is wanted again.
 func (ctr *trackedContainer) isStopping() bool {
-	return ctr.actionInProgress && (ctr.action == Stop || ctr.action == Kill || ctr.action == Remove)
+	return ctr.actionInProgress && (ctr.action == Stop || ctr.action == Remove)
 }
 
 // mustStopFrozen reports whether the container is still paused although ForceStop applies to it.
@@ -131,7 +137,7 @@ func (f *Function) IsOrphaned() bool { return len(f.originals()) == 0 }
 // StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
 	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool {
-		return !ctr.shouldRun && ctr.stopCause == CauseStoppedByUser
+		return ctr.isKeptStopped() || (!ctr.shouldRun && ctr.stopCause == CauseStoppedByUser)
 	})
 }
 
@@ -228,7 +234,7 @@ func btoi(b bool) int {
 func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, fullSync bool) {
 	ctr := f.containers[c.ID]
 	if ctr == nil {
-		f.addContainer(now, c, savedCause)
+		f.addContainer(now, c, savedCause, fullSync)
 		return
 	}
 	old := ctr.Container
@@ -245,6 +251,10 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 		return // its events will show who stopped it, and trigger another Observe
 	}
 	ctr.Container = c
+	hasStarted := !c.StartedAt.Equal(old.StartedAt) || (c.isUp() && !old.isUp())
+	if hasStarted && !(ctr.actionInProgress && ctr.action == Start) {
+		f.release(ctr)
+	}
 	if c.Status == Running && c.WasReady && now.Sub(c.StartedAt) > backoff.ResetAfter {
 		ctr.failedStarts = 0
 	}
@@ -270,6 +280,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 		if ctr.shouldRun && !(ctr.actionInProgress && ctr.action == Pause) {
 			ctr.shouldRun = false
 			ctr.stopCause = CauseStoppedByUser
+			f.keepStopped(ctr, now)
 		}
 	case c.isUp() && (!old.isUp() || !c.StartedAt.Equal(old.StartedAt)):
 		if !ctr.shouldRun && !ctr.actionInProgress {
@@ -293,7 +304,7 @@ func (f *Function) IsAsleep(id string) bool {
 }
 
 // addContainer starts tracking a container. It is wanted if it is running.
-func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause) {
+func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause, fullSync bool) {
 	ctr := &trackedContainer{
 		Container:        c,
 		shouldRun:        c.isUp(),
@@ -307,6 +318,12 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 		f.creations = map[int]int{}
 	}
 	f.containers[c.ID] = ctr
+	if c.isUp() {
+		f.release(ctr)
+	}
+	if c.isUp() && fullSync {
+		ctr.foundRunningAt = now
+	}
 	if c.IsBeingRecreated {
 		ctr.awaitComposeUntil = now.Add(RecreateTimeout)
 	}
@@ -400,8 +417,12 @@ func (f *Function) removeReplica(victims []string) {
 // addReplica raises the desired count by one, preferring a stopped original to a new clone. It reports whether
 // that was possible.
 func (f *Function) addReplica(now time.Time) bool {
+	if !f.originalsStoppedSince().IsZero() {
+		return false
+	}
 	for _, ctr := range f.originals() {
-		if ctr.shouldRun || (f.hasCompleted(ctr) && !f.StartsWhenCalled()) || f.successorOf(ctr) != nil {
+		hasEnded := f.hasCompleted(ctr) && !f.StartsWhenCalled()
+		if ctr.shouldRun || ctr.isKeptStopped() || hasEnded || f.successorOf(ctr) != nil {
 			continue
 		}
 		if now.Before(ctr.awaitComposeUntil) && ctr.Status != Created {
@@ -409,8 +430,6 @@ func (f *Function) addReplica(now time.Time) bool {
 		}
 		ctr.shouldRun = true
 		ctr.forceStop = false
-		ctr.startRequestedAt = now
-		ctr.killSent = false
 		ctr.failedStarts = 0
 		return true
 	}

@@ -52,15 +52,15 @@ func TestWakeIsAcceptedWhileNewContainerHasTemporaryName(t *testing.T) {
 
 func TestRenamedContainerGivesWayToNewerOneWithItsName(t *testing.T) {
 	t.Parallel()
-	stopped := func() *simulation { return newSimulation(t).createAndStartByUser("a").exit("a", 0, true) }
-	sim := stopped().scale(1).rename("a", "a-old").create("b", "a")
+	asleep := func() *simulation { return newSimulation(t).createAndStartByUser("a").sleep("a") }
+	sim := asleep().scale(1).rename("a", "a-old").create("b", "a")
 	sim.advance(time.Hour).expectReplicasAndActions(1, "start b")
 	sim.function.UnclonableReason = "it has a volume"
 	sim.scale(2).advance(time.Hour).expectReplicasAndActions(1)
 	sim.remove("b").scale(1).advance(0).expectReplicasAndActions(1, "start a") // the update was undone
 
 	// A wake has started it between the tool's stop and its rename.
-	sim = stopped().scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
+	sim = asleep().scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
 	sim.rename("a", "a-old").create("b", "a").advance(0).expectReplicasAndActions(1, "start b", "stop a")
 
 	// A script keeps the old version running until the new one is ready.
@@ -92,34 +92,11 @@ func TestPodmanCrashLongAfterSignalIsCrash(t *testing.T) {
 	}
 }
 
-func TestCompose1GetsTimeToRenameStoppedContainer(t *testing.T) {
+func TestWakeThatMeetsCompose1IsUndone(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStartByUser("a")
-	sim.containers["a"].IsFromCompose1 = true
-	sim.exit("a", 0, true).scale(1).advance(delayAfterCompose1Stop - 1).expectReplicasAndActions(1)
-	if actions, _ := sim.function.BeginActions(sim.now.Add(1)); len(actions) != 1 || !actions[0].FollowsUserStop {
-		t.Errorf("BeginActions() = %+v, want a start that follows a stop by the user", actions)
-	}
-}
-
-func TestWakeThatMeetsCompose1IsUndoneQuickly(t *testing.T) {
-	t.Parallel()
-	for _, needsGracePeriod := range []bool{false, true} {
-		sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
-		sim.scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
-		old := sim.containers["a"]
-		old.IsFromCompose1 = true
-		old.IsBeingRecreated = true
-		old.NeedsGracePeriod = needsGracePeriod
-		old.StopTimeout = 10 * time.Second
-		sim.observe("a")
-		sim.create("b", "a")
-		if actions, _ := sim.function.BeginActions(sim.now); len(actions) != 1 || actions[0].Kind != Stop {
-			t.Fatalf("BeginActions() = %+v, want a stop of the old container", actions)
-		}
-		actions, _ := sim.function.BeginActions(sim.now)
-		if isKilled := len(actions) == 1 && actions[0].Kind == Kill; isKilled == needsGracePeriod {
-			t.Errorf("with NeedsGracePeriod %v, BeginActions() = %+v, want a kill only without", needsGracePeriod, actions)
-		}
-	}
+	sim := newSimulation(t).createAndStartByUser("a").sleep("a")
+	sim.scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
+	sim.containers["a"].IsBeingRecreated = true
+	sim.observe("a")
+	sim.create("b", "a").advance(0).expectReplicasAndActions(1, "stop a")
 }

@@ -141,17 +141,6 @@ func TestUserStopAlsoStopsClones(t *testing.T) {
 	sim.advance(time.Second).expectReplicasAndActions(0, "remove clone2")
 }
 
-func TestWakeAfterUserStopIsDelayed(t *testing.T) {
-	t.Parallel()
-	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
-	// Compose may be about to remove the container
-	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expectReplicasAndActions(1)
-	sim.advance(time.Millisecond).expectReplicasAndActions(1, "start a")
-	if sim.function.StoppedByUser() {
-		t.Error("StoppedByUser is still true")
-	}
-}
-
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, false).advance(time.Hour).expectReplicasAndActions(0)
@@ -234,31 +223,33 @@ func TestServersRestartAfterEngineRestart(t *testing.T) {
 	sim.advance(maxStopEventDelay).expectReplicasAndActions(1, "start a")
 }
 
-func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
+func TestWakeDuringSlowStopLeavesTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").scale(0)
 	actions, _ := sim.function.BeginActions(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatalf("BeginActions() after scaling to 0 = %v, want one Stop", actions)
 	}
-	sim.now = sim.now.Add(2 * time.Second)
-	sim.scale(1)
-	if earlyActions, next := sim.function.BeginActions(sim.now); len(earlyActions) != 0 ||
-		!next.Equal(sim.now.Add(earlyKillDelay)) {
-		t.Fatalf("BeginActions() at the wake = %v, %v, want no action until %v",
-			earlyActions, next, sim.now.Add(earlyKillDelay))
+	sim.scale(1).advance(9 * time.Second).expectReplicasAndActions(1)
+	sim.execute(actions[0])
+	sim.advance(0).expectReplicasAndActions(1, "stop a", "start a")
+}
+
+func TestTwoKillsInARowAreReported(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t).createAndStartByUser("a")
+	for i, c := range []struct {
+		exitCode int
+		want     string
+	}{{137, ""}, {0, ""}, {137, ""}, {137, "a"}, {137, "a"}, {143, ""}} {
+		sim.scale(0)
+		actions, _ := sim.function.BeginActions(sim.now)
+		sim.exit("a", c.exitCode, false).function.RecordActionResult(sim.now, actions[0], "")
+		sim.scale(1).advance(0).expectReplicasAndActions(1, "start a")
+		if got := sim.function.RegularlyKilled(); got != c.want {
+			t.Errorf("RegularlyKilled() after stop %d, with code %d = %q, want %q", i+1, c.exitCode, got, c.want)
+		}
 	}
-	sim.now = sim.now.Add(earlyKillDelay)
-	if kill, _ := sim.function.BeginActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
-		t.Fatalf("BeginActions() after earlyKillDelay = %v, want one Kill", kill)
-	}
-	if laterActions, _ := sim.function.BeginActions(sim.now.Add(time.Second)); len(laterActions) != 0 {
-		t.Fatalf("BeginActions() during the kill = %v, want none", laterActions)
-	}
-	sim.containers["a"].Status, sim.containers["a"].ExitedAt, sim.containers["a"].ExitCode = Exited, sim.now, 137
-	sim.observe("a")
-	sim.function.RecordActionResult(sim.now, actions[0], "")
-	sim.advance(0).expectReplicasAndActions(1, "start a")
 }
 
 func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
@@ -319,7 +310,7 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim.startByUser("b").remove("a").advance(time.Hour).expectReplicasAndActions(1)
 
 	// A wake during the recreate goes to the new container.
-	sim = newSimulation(t).createAndStartByUser("a").exit("a", 0, true).scale(1)
+	sim = newSimulation(t).createAndStartByUser("a").sleep("a").scale(1)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
 	sim.containers["b"] = &Container{ID: "b", Name: "a", ReplicaNumber: 1}
@@ -327,7 +318,7 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim.advance(time.Hour).expectReplicasAndActions(1, "start b")
 	sim.remove("a").advance(time.Hour).expectReplicasAndActions(1)
 
-	sim = newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
+	sim = newSimulation(t).createAndStartByUser("a").sleep("a")
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
 	// After the timeout, Compose is presumed to have failed.
@@ -347,7 +338,7 @@ func TestNewContainerWaitsUntilComposeHasConnectedIt(t *testing.T) {
 
 func TestOldContainerThatWokeDuringRecreateIsStopped(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
+	sim := newSimulation(t).createAndStartByUser("a").sleep("a")
 	sim.function.PausesToSleep = true
 	sim.scale(1).advance(time.Second).expectReplicasAndActions(1, "start a")
 	sim.containers["a"].IsBeingRecreated = true

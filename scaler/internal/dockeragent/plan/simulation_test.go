@@ -127,7 +127,7 @@ func (sim *simulation) execute(a Action) {
 	case Start:
 		c.Status = Running
 		c.StartedAt = sim.now
-	case Stop, Kill:
+	case Stop:
 		c.Status = Exited
 		c.ExitedAt = sim.now
 		c.ExitCode = 0
@@ -160,4 +160,10 @@ func (sim *simulation) expectReplicasAndActions(wanted int, actions ...string) *
 func (sim *simulation) scale(n int, victims ...string) *simulation {
 	sim.function.Scale(sim.now, n, victims)
 	return sim
+}
+
+// sleep scales to zero, and expects that to stop the container id.
+func (sim *simulation) sleep(id string) *simulation {
+	sim.t.Helper()
+	return sim.scale(0).advance(0).expectReplicasAndActions(0, "stop "+id)
 }

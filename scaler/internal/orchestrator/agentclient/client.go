@@ -95,6 +95,14 @@ func (d *Driver) Wake(
 	return d.postScale(ctx, wire.LocalPathWake, function, wire.LocalWake{Function: function, IfRevision: revision})
 }
 
+var _ orchestrator.UserStopKeeper = (*Driver)(nil)
+
+// EndUserStop implements orchestrator.UserStopKeeper.
+func (d *Driver) EndUserStop(ctx context.Context, function string, wokenAt time.Time) error {
+	request := wire.LocalOperatorWake{Function: function, UnixMs: wokenAt.UnixMilli()}
+	return d.callJSON(ctx, http.MethodPost, wire.LocalPathEndUserStop, request, &struct{}{})
+}
+
 // postScale sends a scale or wake request, and maps the response status to the errors of package
 // orchestrator.
 func (d *Driver) postScale(ctx context.Context, path, function string, body any) (orchestrator.ScaleResult, error) {

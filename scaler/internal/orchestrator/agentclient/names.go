@@ -14,10 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var (
-	_ orchestrator.NameKeeper = (*Driver)(nil)
-	_ orchestrator.OwnerStore = (*Driver)(nil)
-)
+var _ orchestrator.NameKeeper = (*Driver)(nil)
 
 // SettleClaim implements orchestrator.NameKeeper.
 func (d *Driver) SettleClaim(ctx context.Context, function string, granted bool) error {
@@ -41,11 +38,6 @@ func (d *Driver) Vanished(ctx context.Context) ([]orchestrator.VanishedFunction,
 		functions = append(functions, orchestrator.VanishedFunction(f))
 	}
 	return functions, err
-}
-
-// SaveOwners implements orchestrator.OwnerStore.
-func (d *Driver) SaveOwners(ctx context.Context, owners orchestrator.Owners) error {
-	return d.callJSON(ctx, http.MethodPost, wire.LocalPathOwners, wire.LocalOwners(owners), &struct{}{})
 }
 
 // callJSON sends a request and decodes its response. A route that the agent lacks, as the local supervisor lacks those

@@ -140,7 +140,7 @@ type workloadEventHandler struct {
 	snapshotDelivered  bool
 	snapshotWorkloads  map[string]orchestrator.Workload
 	snapshotComponents map[string]orchestrator.Component
-	snapshotOwners     orchestrator.Owners
+	snapshotVacant     []string
 	deleted            map[string]orchestrator.Workload // those whose replicas are still stopping
 }
 
@@ -152,14 +152,12 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 	case w.snapshotWorkloads == nil:
 		w.snapshotWorkloads = map[string]orchestrator.Workload{}
 		w.snapshotComponents = map[string]orchestrator.Component{}
-		w.snapshotOwners = orchestrator.Owners{Hosts: map[string]string{}, Ports: map[int]string{}}
 		w.deleted = map[string]orchestrator.Workload{}
 	}
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
 			w.snapshotWorkloads[event.Workload.Name] = workloadFromWire(event.Workload)
-			w.recordOwner(event.Workload)
 			w.setStoppingReplicas(event.Workload.Name, nil)
 		}
 	case wire.LocalEventDeleted:
@@ -169,14 +167,14 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 		if event.Component != nil {
 			w.snapshotComponents[event.Component.Name] = componentFromWire(event.Component)
 		}
+	case wire.LocalEventVacant:
+		w.snapshotVacant = event.Hosts
 	case wire.LocalEventSynced:
 		w.snapshotDelivered = true
 		if sink, ok := w.sink.(orchestrator.DeletedWorkloadSink); ok {
 			sink.ResetDeletedWorkloads(mapValues(w.deleted))
 		}
-		if sink, ok := w.sink.(orchestrator.OwnerSink); ok {
-			sink.RestoreOwners(w.snapshotOwners)
-		}
+		w.setVacantHosts(w.snapshotVacant)
 		w.sink.Reset(mapValues(w.snapshotWorkloads), mapValues(w.snapshotComponents))
 		w.snapshotWorkloads = nil
 		w.snapshotComponents = nil
@@ -185,12 +183,9 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 	return len(w.deleted) + len(w.snapshotWorkloads) + len(w.snapshotComponents)
 }
 
-func (w *workloadEventHandler) recordOwner(workload *wire.LocalWorkload) {
-	for _, host := range workload.OwnedHosts {
-		w.snapshotOwners.Hosts[host] = workload.Name
-	}
-	for _, port := range workload.OwnedPorts {
-		w.snapshotOwners.Ports[port] = workload.Name
+func (w *workloadEventHandler) setVacantHosts(hosts []string) {
+	if sink, ok := w.sink.(orchestrator.VacantHostSink); ok {
+		sink.SetVacantHosts(hosts)
 	}
 }
 
@@ -227,6 +222,8 @@ func (w *workloadEventHandler) forwardEvent(event wire.LocalEvent) {
 		if event.Component != nil {
 			w.sink.ComponentChanged(componentFromWire(event.Component))
 		}
+	case wire.LocalEventVacant:
+		w.setVacantHosts(event.Hosts)
 	}
 }
 
@@ -234,8 +231,7 @@ func componentFromWire(src *wire.LocalComponent) orchestrator.Component {
 	return orchestrator.Component{Name: src.Name, Alive: src.Alive, Failure: src.Failure}
 }
 
-// mapValues returns the values in the order of their keys. A function app is thus seen before app.photos, and gets a
-// host name or port that both ask for, unless it has an owner.
+// mapValues returns the values in the order of their keys, so that all scalers see the functions in one order.
 func mapValues[V any](m map[string]V) []V {
 	values := make([]V, 0, len(m))
 	for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -279,6 +275,10 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		ReadyFor:            src.ReadyFor,
 		FailedFor:           src.FailedFor,
 		RememberedDependsOn: src.RememberedDependsOn,
+		KeptStoppedSince:    timeFromUnixMs(src.KeptStoppedUnixMs),
+		RegularlyKilled:     src.RegularlyKilled,
+		RefusedHosts:        src.RefusedHosts,
+		RefusedPorts:        src.RefusedPorts,
 	}
 	_, workload.HasFrozenReplica = src.Annotations[orchestrator.AnnotationFrozen]
 	delete(workload.Annotations, orchestrator.AnnotationFrozen) // sleep must not look like a change of configuration
