@@ -257,7 +257,7 @@ func (h *Handler) handleNoReplica(
 	isCrashLooping := errors.Is(err, replica.ErrCrashLoop)
 	isNotReady := isCrashLooping || errors.Is(err, replica.ErrWaitTimeout) || errors.Is(err, replica.ErrCallerHoldsGroup)
 	if policy.respondAsync &&
-		(isNotReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
+		(isNotReady || errors.Is(err, replica.ErrTooManyPending) || isKeptDown(err)) {
 		// The edge has applied the preference, so the function must not see it. Otherwise the function might
 		// respond with 202, and the queue would take that as the promise of a later callback and keep the
 		// call open.
@@ -278,7 +278,7 @@ func (h *Handler) handleNoReplica(
 		return
 	}
 	isHeldBack := info.Function.GroupHolder() != "" || len(info.Function.DrainingReplicas()) > 0
-	if mayDeferEventSource(r) && (errors.Is(err, replica.ErrPaused) || (isNotReady && isHeldBack)) {
+	if mayDeferEventSource(r) && (isKeptDown(err) || (isNotReady && isHeldBack)) {
 		deferEventSource(w, r)
 		return
 	}
@@ -372,7 +372,7 @@ func (h *Handler) serveWithoutWake(
 	}
 	if !ok {
 		info.ExpectedUnavailable = true
-		writeAsleepResponse(w, r, info.Function, info.Subpath)
+		writeAsleepResponse(w, r, info)
 		return
 	}
 	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil) // no session affinity

@@ -8,6 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // askApp calls the function "app", and returns the response's status and header.
@@ -74,5 +75,50 @@ func TestGETWaitsDespiteRespondAsync(t *testing.T) {
 	wake()
 	if got, want := <-result, "200 respond-async"; got != want {
 		t.Errorf("status and the Prefer header that the function got = %q, want %q", got, want)
+	}
+}
+
+// SWAG sets the headers of forward auth on every request.
+func TestMonitorGetsSuccessIfForwardAuthHeadersDescribeItsOwnRequest(t *testing.T) {
+	t.Parallel()
+	const own, other = "app.example.com", "wiki.example.com"
+	for name, c := range map[string]struct {
+		appHosts, otherHosts string
+		path                 string
+		uri, forwardedHost   string
+		want                 int
+	}{
+		"a monitor":                     {own, other, "/verify?a=1", "/verify?a=1", own + ":443", http.StatusOK},
+		"a path of an unshared host":    {own + "/verify", other, "/verify", "/verify", own, http.StatusOK},
+		"a check of another path":       {own, other, "/verify", "/admin", own, http.StatusServiceUnavailable},
+		"a check for another host":      {own, other, "/verify", "/verify", other, http.StatusServiceUnavailable},
+		"a check under a shared host":   {own + "/verify", own, "/verify", "/verify", own, http.StatusServiceUnavailable},
+		"a check under the site's host": {"*.example.com", own + "/wiki", "/verify", "/verify", own, http.StatusServiceUnavailable},
+	} {
+		for _, useFastPath := range []bool{false, true} {
+			spec, _ := function.Parse("app", map[string]string{
+				"SlimFaas/NoWakeUserAgents": "UptimeRobot=200", "SlimFaas/Host": c.appHosts,
+			})
+			e, _ := startSleepingApp(t, useFastPath, &spec)
+			otherSpec, _ := function.Parse("wiki", map[string]string{"SlimFaas/Host": c.otherHosts})
+			e.Functions.Apply(&wire.FunctionRecord{Name: "wiki", Version: &wire.Version{Epoch: 1, Seq: 3}}, &otherSpec)
+			request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+e.Addr+c.path, nil)
+			request.Host = own
+			request.Close = true
+			request.Header = http.Header{
+				"User-Agent":         {"UptimeRobot"},
+				"X-Forwarded-Method": {http.MethodGet},
+				"X-Forwarded-Uri":    {c.uri},
+				"X-Forwarded-Host":   {c.forwardedHost},
+			}
+			response, err := http.DefaultClient.Do(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			response.Body.Close()
+			if response.StatusCode != c.want {
+				t.Errorf("%s, fast path %t: status = %d, want %d", name, useFastPath, response.StatusCode, c.want)
+			}
+		}
 	}
 }

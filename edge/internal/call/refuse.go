@@ -44,6 +44,9 @@ func (h *Handler) writeNoReplicaError(
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		panic(http.ErrAbortHandler) // the caller disconnected, or the shutdown timed out
+	case errors.Is(err, replica.ErrFunctionRemoved) && info.RoutedByHost && f.HasLeftVacantHost():
+		info.ExpectedUnavailable = true
+		p = httpapi.VacantHostProblem()
 	case errors.Is(err, replica.ErrFunctionRemoved):
 		httpapi.Refuse(w, validate.NotFound())
 		return
@@ -57,6 +60,9 @@ func (h *Handler) writeNoReplicaError(
 	case errors.Is(err, replica.ErrPaused):
 		info.ExpectedUnavailable = true
 		p = httpapi.PausedProblem(f, info)
+	case errors.Is(err, replica.ErrStopped):
+		info.ExpectedUnavailable = true
+		p = httpapi.StoppedProblem(f, info)
 	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "Invalid function configuration"
 		p.Detail = f.Name() + " cannot start because its configuration is invalid. GET /explain/" + f.Name() +
@@ -107,6 +113,11 @@ func (h *Handler) writeNoReplicaError(
 	problem.Write(w, p)
 }
 
+// isKeptDown reports whether err says that somebody keeps the function, or a dependency, from running on purpose.
+func isKeptDown(err error) bool {
+	return errors.Is(err, replica.ErrPaused) || errors.Is(err, replica.ErrStopped)
+}
+
 // headerAsleep marks a response that the edge sent on behalf of a sleeping function.
 const headerAsleep = "SlimFaas-Asleep"
 
@@ -114,22 +125,32 @@ const headerAsleep = "SlimFaas-Asleep"
 // replica. If the function is able to start, requests that its annotations identify as uptime monitors get a
 // success status. All other requests get 503, so that crawlers and caches do not store this response as the
 // function's content, and proxies do not take it for a login.
-func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function, path string) {
+func writeAsleepResponse(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	f := info.Function
+	if f.StoppedBy(time.Now()) != "" {
+		problem.Write(w, httpapi.StoppedProblem(f, info))
+		return
+	}
 	// status is the success status for an uptime monitor, or 0 for any other request.
-	status := f.Spec().AsleepStatusFor(r.Method, path, r.UserAgent())
+	status := f.Spec().AsleepStatusFor(r.Method, info.Subpath, r.UserAgent())
 	title, message := "Function is asleep", " is asleep and starts when it is called.\n"
 	// Wanted is the desired number of replicas.
 	if f.Record().GetWanted() > 0 {
 		title = "Function is not ready yet"
 		message = " is starting.\n"
 	}
-	if status == 0 || !f.CanStart() || isForwardAuth(r) {
+	mayAskForLogin := isForwardAuth(r) && !isVisitorsOwnRequest(r, f)
+	if status == 0 || !f.CanStart() || mayAskForLogin {
+		detail := "No replica of " + f.Name() + " is ready, and this request does not wake it " +
+			"(SlimFaas/NoWakePaths, SlimFaas/NoWakeUserAgents)."
+		if status != 0 && mayAskForLogin {
+			detail += " With X-Forwarded-Method it may be a proxy's login check, so it gets no success status."
+		}
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable,
 			Type:   "urn:slimfaas:asleep",
 			Title:  title,
-			Detail: "No replica of " + f.Name() + " is ready, and this request does not wake it " +
-				"(SlimFaas/NoWakePaths, SlimFaas/NoWakeUserAgents).",
+			Detail: detail,
 		})
 		return
 	}

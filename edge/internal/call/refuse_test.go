@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -34,7 +35,7 @@ func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 		r := httptest.NewRequest(method, "/", nil)
 		r.Header.Set("User-Agent", agent)
 		w := httptest.NewRecorder()
-		writeAsleepResponse(w, r, f, "/")
+		writeAsleepResponse(w, r, &httpapi.RequestInfo{Function: f})
 		if markedAsleep := w.Header().Get("SlimFaas-Asleep") == "true"; w.Code != want || markedAsleep != (want < 300) {
 			t.Errorf("%s by %s: %d %v, want %d", method, agent, w.Code, w.Header(), want)
 		}

@@ -82,6 +82,7 @@ func (c *Collector) functionHealthInput(
 		DeadLetters:        asyncCalls.deadLetters,
 		StartTimedOut:      history.CrashCause == function.CauseStartTimeout,
 		GroupHolder:        f.GroupHolder(),
+		StoppedBy:          record.GetStoppedBy(),
 		IsDraining:         len(f.DrainingReplicas()) > 0,
 		LongestDrain:       f.LongestDrain(),
 		WaitsForDependency: record.WaitsForDependency(),

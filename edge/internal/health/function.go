@@ -21,6 +21,8 @@ const (
 	callbackStallThreshold = 5 * time.Minute
 	// turnStallThreshold applies while another member holds the function's exclusive group.
 	turnStallThreshold = 10 * time.Minute
+	// stopStallThreshold applies while a manual stop keeps the function from starting, as during a backup.
+	stopStallThreshold = 10 * time.Minute
 	// drainStallThreshold applies while calls wait for a drain. It is twice the default of SCALER_DRAIN_TIMEOUT.
 	drainStallThreshold = 10 * time.Minute
 )
@@ -48,6 +50,9 @@ type Function struct {
 	// A restart is refused if another controller sets the replica count, or if the function must not be scaled down.
 	IsScaledExternally bool
 	CannotScaleDown    bool
+
+	// StoppedBy names the function whose manual stop keeps this one from starting: itself or a dependency.
+	StoppedBy string
 
 	WaitsForDependency bool
 	// DependencyIsStarting means that the calls are meant to wait. A slow or crashing dependency has its own issue.
@@ -201,6 +206,9 @@ func checkNoAttempts(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
+	if f.StoppedBy != "" {
+		return checkLongWaitForStart(f, now)
+	}
 	if f.GroupHolder != "" {
 		return checkLongWaitForTurn(f, now)
 	}
@@ -258,6 +266,21 @@ func checkLongWaitForTurn(f *Function, now time.Time) (Issue, bool) {
 		Reason: fmt.Sprintf("They have waited more than %s for their turn in an exclusive group, which %s holds.",
 			formatDuration(threshold), f.GroupHolder),
 		Remedy: fmt.Sprintf("Run %s to see why it keeps running.", f.suggest.Command("explain", f.GroupHolder)),
+	}, true
+}
+
+// checkLongWaitForStart replaces checkNoAttempts while a manual stop keeps the function from starting.
+func checkLongWaitForStart(f *Function, now time.Time) (Issue, bool) {
+	if !f.hasStalledFor(stopStallThreshold, now) {
+		return Issue{}, false
+	}
+	return Issue{
+		Kind:     CallsStuck,
+		Severity: Warning,
+		Text:     "Calls to " + f.Name + " are stuck.",
+		Reason: fmt.Sprintf("They have waited more than %s, because %s was stopped manually.",
+			formatDuration(stopStallThreshold), f.StoppedBy),
+		Remedy: fmt.Sprintf("Start it with `docker start` or %s.", f.suggest.Command("wake", f.StoppedBy)),
 	}, true
 }
 

@@ -14,6 +14,8 @@ const (
 	GroupWait         Kind = "group-wait"
 	KEDAConflict      Kind = "keda-conflict"
 	CannotWake        Kind = "cannot-wake"
+	StoppedByUser     Kind = "stopped-manually"
+	KilledAtStops     Kind = "killed-at-stops"
 )
 
 // describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
@@ -45,6 +47,18 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Text = name + " cannot wake, because its deployment is unfinished."
 				note.Reason = formatDetail("Cause: ", n.GetDetail())
 				note.Remedy = "Finish the deployment with that command."
+			case wire.NoteKind_NOTE_KIND_STOPPED_BY_USER:
+				note.Kind = StoppedByUser
+				note.Text = name + " was stopped manually."
+				note.Reason = "No request, async call, schedule or dependent starts it."
+				note.Remedy = "Start it with `docker start` or " + in.Suggest.Command("wake", name) + "."
+			case wire.NoteKind_NOTE_KIND_KILLED_AT_STOPS:
+				note.Kind = KilledAtStops
+				note.Text = fmt.Sprintf("The container %s of %s regularly has to be killed.", n.GetDetail(), name)
+				note.Reason = "It did not exit within its grace period at its last stops. It may lose what it has not " +
+					"saved, and a request that arrives meanwhile waits."
+				note.Remedy = "Many programs ignore the stop signal as PID 1, so give its service `init: true`. " +
+					"If it needs more time, raise its `stop_grace_period`."
 			case wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED:
 				if isReportedAsWaiting(in.Schedules, n.GetJob()) {
 					continue

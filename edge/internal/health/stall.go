@@ -21,7 +21,7 @@ type Stall struct {
 // checkStalledQueue detects due async calls of which none completes within the attempt timeout, however many
 // attempts are made.
 func checkStalledQueue(f *Function, now time.Time) (Issue, bool) {
-	if f.Stall.Since.IsZero() || f.GroupHolder != "" || f.AnnotationErrors != "" {
+	if f.Stall.Since.IsZero() || f.GroupHolder != "" || f.StoppedBy != "" || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
 	threshold := f.Stall.AttemptTimeout

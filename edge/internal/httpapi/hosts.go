@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
 // checkHostServesOwnRoutes reports whether the edge serves its own routes under the host name of a request that is
@@ -25,6 +26,9 @@ func (a *API) checkHostServesOwnRoutes(
 	}
 	if a.StrictOrigins && a.allowsHost(route.Route{}, name) { // SlimFaas/OwnHosts replaces EDGE_OWN_HOSTS
 		return true
+	}
+	if a.refuseIfHostIsVacant(w, r) {
+		return false
 	}
 	refusal := validate.NotFound()
 	switch {
@@ -53,6 +57,27 @@ func (a *API) checkHostServesOwnRoutes(
 		RefuseFunctionTableNotSynced(w)
 	}
 	return false
+}
+
+// refuseIfHostIsVacant responds with 503 if the request is for a function whose containers may come back, as after a
+// backup. It reports whether it did.
+func (a *API) refuseIfHostIsVacant(w http.ResponseWriter, r *http.Request) bool {
+	isVacant := a.Functions.IsVacantHost(r.Host, route.PathOf(r.RequestURI))
+	if isVacant {
+		problem.Write(w, VacantHostProblem())
+	}
+	return isVacant
+}
+
+// VacantHostProblem is the response for a host name that waits for the return of its owner.
+func VacantHostProblem() problem.Problem {
+	return problem.Problem{
+		Status: http.StatusServiceUnavailable,
+		Type:   problem.TypeNoReplica,
+		Title:  "Function is down",
+		Detail: "The containers of the function with this host name have been removed. The name is kept for 24 hours, " +
+			"unless a running container claims it.",
+	}
 }
 
 func (a *API) isFunctionHost(host string) bool {

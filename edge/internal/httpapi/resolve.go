@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -61,6 +62,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 		return nil
 	}
 	if toValidate.HostFunction == "" && !a.checkHostServesOwnRoutes(w, r, identity, info) {
+		return nil
+	}
+	if toValidate.HostFunction == replica.NoFunction && a.refuseIfHostIsVacant(w, r) {
 		return nil
 	}
 	info.writer.addsStreamFields = requestRoute.Family.IsStream()

@@ -21,14 +21,15 @@ import (
 // (its entry in the function table, which the scaler publishes). Reads take no lock, because each record
 // replaces the snapshot atomically.
 type Function struct {
-	name              string
-	set               *Set
-	load              *load.Function
-	snapshot          atomic.Pointer[functionSnapshot]
-	roundRobinCounter atomic.Uint32 // rotates among replicas that are equally loaded
-	lastWakeCall      atomic.Pointer[wakeCall]
-	lastBypass        atomic.Pointer[ruleBypass]
-	refusedAtUnixMs   atomic.Int64 // see RecordCallAtOtherAddress
+	name               string
+	set                *Set
+	operatorWakeUnixMs atomic.Int64 // see NoteOperatorWake
+	load               *load.Function
+	snapshot           atomic.Pointer[functionSnapshot]
+	roundRobinCounter  atomic.Uint32 // rotates among replicas that are equally loaded
+	lastWakeCall       atomic.Pointer[wakeCall]
+	lastBypass         atomic.Pointer[ruleBypass]
+	refusedAtUnixMs    atomic.Int64 // see RecordCallAtOtherAddress
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

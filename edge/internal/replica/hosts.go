@@ -48,6 +48,25 @@ func (s *Set) FunctionNameForHost(host, path string) (name string, ok bool) {
 	return NoFunction, true
 }
 
+// IsAloneUnderHost reports whether requests for a host name reach f, and no other function whatever their path.
+func (f *Function) IsAloneUnderHost(host string) bool {
+	loadTable := f.set.hostIndex.Load()
+	if loadTable == nil || (*loadTable)() == nil {
+		return false
+	}
+	isReached := false
+	for routes := range (*loadTable)().matching(function.NormalizeHost(host)) {
+		if slices.ContainsFunc(routes, func(r hostRoute) bool { return r.function != f }) {
+			return false
+		}
+		isReached = true
+		if routes[len(routes)-1].prefix == "" { // no path is left for a wildcard
+			break
+		}
+	}
+	return isReached
+}
+
 // hostTable maps host names to their routes, longest prefix first. Wildcards are keyed by what follows the star, such
 // as ".example.com".
 type hostTable struct{ exact, wildcard map[string][]hostRoute }

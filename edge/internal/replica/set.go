@@ -50,6 +50,7 @@ type Set struct {
 	functions        sync.Map                          // name → *Function; read without a lock
 	aliases          sync.Map                          // alias → *Function; read without a lock
 	hostIndex        atomic.Pointer[func() *hostTable] // builds the table on first use; nil or nil result: no host names
+	vacantHosts      atomic.Pointer[[]string]          // see wire.VacantHostsRecord; may be nil
 	addressOwners    sync.Map                          // netip.Addr → []addressOwner; read without a lock
 	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
 
@@ -145,6 +146,10 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	defer func() { s.epoch.Store(max(s.epoch.Load(), rec.GetVersion().GetEpoch())) }()
 	if systemNamespace := rec.GetOwnNamespace(); systemNamespace != "" {
 		s.systemNamespaces.Store(systemNamespace, nil)
+	}
+	if rec.GetName() == wire.VacantHostsRecord {
+		s.vacantHosts.Store(new(rec.GetVacantHosts()))
+		return nil
 	}
 	if strings.HasPrefix(rec.GetName(), job.FunctionKeyPrefix) {
 		s.applyJob(rec, spec)

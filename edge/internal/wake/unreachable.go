@@ -29,6 +29,8 @@ func (w *Waker) AwaitReportedReady(
 			return replica.ErrFunctionRemoved
 		case len(f.Record().GetProblems()) > 0:
 			return replica.ErrInvalidConfig
+		case f.StoppedBy(time.Now()) != "":
+			return replica.ErrStopped
 		case time.Now().After(deadline):
 			return replica.ErrWaitTimeout
 		case !notify.Sleep(ctx, reportedReadyPollInterval):

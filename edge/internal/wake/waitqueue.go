@@ -147,7 +147,7 @@ func (wq *waitQueue) run(ctx context.Context) {
 		if wq.startProbes(ctx, &probes) {
 			sleepFor = min(sleepFor, probeInterval)
 		}
-		if wq.function.ReleasesHeldCalls() {
+		if wq.function.ReleasesHeldCalls() || wq.function.StoppedBy(time.Now()) != "" {
 			sleepFor = min(sleepFor, releasePollInterval)
 		}
 		timer.Reset(sleepFor)
@@ -177,6 +177,12 @@ func (wq *waitQueue) grantLeases() {
 		wq.explicitWakeDeadline = time.Time{}
 		wq.keepAwakeUntil = time.Time{}
 		wq.failWaiters(replica.ErrPaused, func(w *waiter) bool { return !w.mayPassPause(wq.function) })
+		return
+	}
+	if wq.function.StoppedBy(time.Now()) != "" {
+		wq.explicitWakeDeadline = time.Time{}
+		wq.keepAwakeUntil = time.Time{}
+		wq.failWaiters(replica.ErrStopped, func(w *waiter) bool { return time.Since(w.enqueuedAt) >= startNoticeDelay })
 		return
 	}
 	grantedCount := 0
@@ -279,13 +285,21 @@ func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded
 		return wq.nextWakeAt.Sub(now), true
 	}
 	delay := wq.wakeBackoff
-	if err := wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.EdgeName}); err != nil {
+	if err := wq.publishWake(now); err != nil {
 		delay = minWakeBackoff // the bus is down; retry soon, until the callers time out
 	} else {
 		wq.wakeBackoff = min(2*wq.wakeBackoff, maxWakeBackoff)
 	}
 	wq.nextWakeAt = now.Add(delay)
 	return delay, true
+}
+
+func (wq *waitQueue) publishWake(now time.Time) error {
+	wake := &wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.EdgeName}
+	if wokenAt := wq.function.RecentOperatorWake(now); !wokenAt.IsZero() {
+		wake.OperatorUnixMs = wokenAt.UnixMilli()
+	}
+	return wq.waker.Publish(wake)
 }
 
 // publishKeepAwakeIfDue publishes a wake for a function that is awake and must stay so.
@@ -298,19 +312,20 @@ func (wq *waitQueue) publishKeepAwakeIfDue() {
 	}
 }
 
-// publishKeepAwake tells the scalers that an awake function is in use, at most once per keepAwakeInterval. It reports
-// whether it did.
+// publishKeepAwake tells the scalers that an awake function is in use, at most once per keepAwakeInterval, and reports
+// whether it did. An operator's wake is never skipped, because the function may have been stopped a moment ago.
 func (wq *waitQueue) publishKeepAwake() bool {
 	now := time.Now()
 	wq.mu.Lock()
-	isDue := wq.scalerWantsReplicas() && now.Sub(wq.lastKeepAwakeAt) >= keepAwakeInterval
+	hasNewOperatorWake := wq.function.RecentOperatorWake(now).After(wq.lastKeepAwakeAt)
+	isDue := wq.scalerWantsReplicas() && (hasNewOperatorWake || now.Sub(wq.lastKeepAwakeAt) >= keepAwakeInterval)
 	if isDue {
 		wq.lastKeepAwakeAt = now
 	}
 	wq.mu.Unlock()
 	if isDue {
 		// If this wake is lost, the next one or the edge's next load report makes up for it.
-		_ = wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.EdgeName})
+		_ = wq.publishWake(now)
 	}
 	return isDue
 }

@@ -33,6 +33,9 @@ const (
 	// keepAwakeInterval is the minimum time between wakes for a function that is already awake. Such a wake
 	// tells every scaler that the function is in use.
 	keepAwakeInterval = time.Second
+	// startNoticeDelay is how long a request waits even for a function that is kept stopped. It may follow a
+	// `docker start` of which the function table has yet to learn.
+	startNoticeDelay = 500 * time.Millisecond
 	// retryMargin allows for the interval between wakes, and for a caller that retries a little late.
 	retryMargin = 3 * time.Second
 )
@@ -139,7 +142,7 @@ func (w *Waker) RetryPending(f *replica.Function) {
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
 // replica.ErrTooManyPending, ErrWaitTimeout, ErrFunctionRemoved, ErrInvalidConfig, ErrCrashLoop,
-// ErrUnreachable and ErrPaused.
+// ErrUnreachable, ErrPaused and ErrStopped.
 func (w *Waker) Acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
@@ -235,6 +238,9 @@ func (w *Waker) waitForLease(
 		return w.finishWait(result)
 	case <-timer.C:
 		err = replica.ErrWaitTimeout
+		if q.function.StoppedBy(time.Now()) != "" {
+			err = replica.ErrStopped
+		}
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -288,7 +294,7 @@ func (w *Waker) TypicalStartDuration(f *replica.Function) time.Duration {
 // function table shows a desired replica count above 0, for at most 30 s, and concurrent wakes are merged.
 // For a function that is already awake, it counts as activity.
 func (w *Waker) Wake(f *replica.Function) {
-	if f.PausedBy() != "" {
+	if f.PausedBy() != "" || f.StoppedBy(time.Now()) != "" {
 		return
 	}
 	f.Load().RecordActivity()

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -29,12 +30,18 @@ func Register(api *httpapi.API, waker Waker, calls Calls) {
 	api.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		wait, waitIsValid := httpapi.ParseWait(info.Query)
 		f, ok := api.FindFunction(info.Name)
+		if ok && waitIsValid && f.PausedBy() == "" && info.Caller.May(access.Operate) {
+			// Only an operator's wake ends a manual stop, because front ends wake functions on every page load.
+			f.NoteOperatorWake(time.Now())
+		}
 		switch {
 		case ok && !waitIsValid:
 			httpapi.WriteBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
 		// PausedBy names the paused function, which is f itself or one of its dependencies.
 		case ok && f.PausedBy() != "":
 			problem.Write(w, httpapi.PausedProblem(f, info))
+		case ok && f.StoppedBy(time.Now()) != "":
+			problem.Write(w, httpapi.StoppedProblem(f, info))
 		case ok:
 			f.NoteWakingCall(info.Caller.Addr)
 			waker.Wake(f)
