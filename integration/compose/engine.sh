@@ -55,9 +55,14 @@ serve_podman() {
     mkdir -p "$place" "$ENGINE_DIR/data$place"
     mount --bind "$ENGINE_DIR/data$place" "$place"
   done
-  podman --cgroup-manager cgroupfs system service --time 0 "$DOCKER_HOST" >>"$ENGINE_DIR/engine.log" 2>&1 &
-  echo $! >"$run/pid"
-  wait $! || true
+  while :; do
+    podman --cgroup-manager cgroupfs system service --time 0 "$DOCKER_HOST" >>"$ENGINE_DIR/engine.log" 2>&1 &
+    echo $! >"$run/pid"
+    wait $! || true
+    # Only a test that holds it back gets it again, because its exit code does not tell a stop from a failure.
+    [ -e "$run/hold" ] || break
+    while [ -e "$run/hold" ]; do sleep 0.2; done
+  done
 }
 : >"$ENGINE_DIR/engine.log"
 "serve_${ENGINE:-docker}" &

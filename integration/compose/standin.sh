@@ -32,6 +32,8 @@ add_caddy() {
   copy_with_libraries /usr/bin/caddy
 }
 
+add_tar() { copy_with_libraries /usr/bin/{tar,find}; }
+
 add_nginx() {
   require nginx openssl
   copy_with_libraries /usr/sbin/nginx /usr/bin/openssl

@@ -41,19 +41,30 @@ func (s *shopProject) runCompose(t *testing.T, args ...string) {
 }
 
 // mayWakeAt returns when SlimFaas may start a container after a user's action that ended at endedAt. It leaves the
-// containers of Compose 1 alone for the times that docs/reference/docker.md gives.
+// containers of Compose 1 alone for the time that docs/reference/docker.md gives.
 func (s *shopProject) mayWakeAt(action string, endedAt time.Time) time.Time {
-	const afterDeployment, afterManualStop = 10 * time.Second, 5 * time.Second
-	times := []time.Time{endedAt}
-	if s.isCompose1 {
-		switch action {
-		case "stop", "kill":
-			times = append(times, s.deployedAt.Add(afterDeployment), endedAt.Add(afterManualStop))
-		case "crash":
-			times = append(times, s.deployedAt.Add(afterDeployment))
-		}
+	const afterDeployment = 10 * time.Second
+	isLeftAlone := s.isCompose1 && slices.Contains([]string{"stop", "kill", "crash"}, action)
+	if until := s.deployedAt.Add(afterDeployment); isLeftAlone && until.After(endedAt) {
+		return until
 	}
-	return slices.MaxFunc(times, time.Time.Compare)
+	return endedAt
+}
+
+// stopAndWake runs a docker command that stops a container, and then wakes its function as an operator.
+func (s *shopProject) stopAndWake(t *testing.T, command, id, service string) {
+	t.Helper()
+	s.docker(t, command, id)
+	// The wake must follow the stop, and `docker kill` may return before the container has exited.
+	eventually(t, "the container has stopped", func() error {
+		if s.inspect(t, id).State.Status == "running" {
+			return errNotYet
+		}
+		return nil
+	})
+	if status, body, _ := sendIgnoringError(http.MethodPost, operatorURL+"/wake-function/"+service, ""); status != 204 {
+		t.Fatalf("the wake of %s got %d %s, want 204", service, status, body)
+	}
 }
 
 // unpauseAndUp runs `up -d` as a user must: with or without SlimFaas, Compose 5 refuses it while a container is paused.
@@ -161,10 +172,10 @@ func testRandomUserActions(t *testing.T, s *stack) {
 	load := startLoad("steady", 0)
 	var slowestConvergence time.Duration
 	actions := map[string]func(id, service string){
-		"stop":    func(id, _ string) { s.docker(t, "stop", id) },
+		"stop":    func(id, service string) { shop.stopAndWake(t, "stop", id, service) },
 		"restart": func(id, _ string) { s.docker(t, "restart", id) },
-		"kill":    func(id, _ string) { s.docker(t, "kill", id) },
-		"pause":   func(id, _ string) { s.docker(t, "pause", id) },
+		"kill":    func(id, service string) { shop.stopAndWake(t, "kill", id, service) },
+		"pause":   func(id, service string) { shop.stopAndWake(t, "pause", id, service) },
 		"crash": func(id, _ string) { // like the docker commands, returns once the engine has noticed
 			before := s.inspect(t, id).State.Pid
 			s.killProcess(t, id)

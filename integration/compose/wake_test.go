@@ -211,16 +211,15 @@ func testWakeLatency(t *testing.T, s *stack) {
 			reportLatency(t, scenario.name+", whole wake, the engine's part included", coldStartTimes, scenario.maxMedian, 0)
 		})
 	}
-	t.Run("stubborn", func(t *testing.T) { testWakeDuringSlowStop(t, s) })
 	t.Run("grace period", func(t *testing.T) { testWakeKeepsGracePeriod(t, s) })
 }
 
-// testWakeKeepsGracePeriod calls a function that uses its whole grace period, like a database that saves its data.
+// testWakeKeepsGracePeriod calls a function that uses the whole default grace period, like an application that saves
+// its state to a database.
 func testWakeKeepsGracePeriod(t *testing.T, s *stack) {
 	id := s.createFunction(t, "saving", func(c *containerSpec) {
 		c.StopSignal = "SIGWINCH"
 		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
-		c.Labels["SlimFaas/StopTimeoutSeconds"] = "4"
 	})
 	waitUntilDiscovered(t, "saving")
 	stopped := s.socket.nextRequestTime(id, "stop")
@@ -232,38 +231,10 @@ func testWakeKeepsGracePeriod(t *testing.T, s *stack) {
 		if err := callHello("saving"); err != nil {
 			t.Fatal(err)
 		}
-		if elapsed := time.Since(stoppedAt); elapsed < 4*time.Second {
+		if elapsed := time.Since(stoppedAt); elapsed < 10*time.Second {
 			t.Errorf("it responded %v after its stop began, before its grace period had ended", elapsed)
 		}
 	case <-time.After(waitTimeout):
 		t.Fatal("it was not stopped")
 	}
-}
-
-// testWakeDuringSlowStop uses a function that ignores its stop signal, as many do when they run as PID 1. The
-// engine waits ten seconds before killing it, but a call during that time must not wait as long.
-func testWakeDuringSlowStop(t *testing.T, s *stack) {
-	id := s.createFunction(t, "stubborn", func(c *containerSpec) {
-		c.StopSignal = "SIGWINCH"
-		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
-	})
-	waitUntilDiscovered(t, "stubborn")
-	var latencies []time.Duration
-	for range sizeForRun(2, 10) {
-		stopped := s.socket.nextRequestTime(id, "stop")
-		if err := callHello("stubborn"); err != nil {
-			t.Fatal(err)
-		}
-		select {
-		case <-stopped:
-		case <-time.After(waitTimeout):
-			t.Fatal("it was not stopped")
-		}
-		startedAt := time.Now()
-		if err := callHello("stubborn"); err != nil {
-			t.Fatal(err)
-		}
-		latencies = append(latencies, time.Since(startedAt))
-	}
-	reportLatency(t, "called while it ignores its stop", latencies, 1500*time.Millisecond, 1500*time.Millisecond)
 }

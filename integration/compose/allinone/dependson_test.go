@@ -128,6 +128,8 @@ func TestWakeDoesWhatComposeUpDoes(t *testing.T) {
 					for _, name := range want {
 						awaitOutput(t, "explain "+name, "it was stopped manually", true)
 					}
+					docker(t, "restart", proxyContainer) // only then does a call end the stops
+					awaitListed(t, "web")
 				}
 				if err := helloCheck(t, "web")(); err != nil {
 					t.Fatalf("after a %s: %v\n%s\n%s", command, err, runEdgeCommand(t, "ls"), file)

@@ -103,7 +103,8 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 	if err := hasState("exited")(); err != nil {
 		t.Errorf("after its user has stopped it: %v", err)
 	}
-	eventually(t, "a call starts what its user stopped", helloCheck(t, "shop"))
+	docker(t, "exec", slimFaasID, "/edge", "wake", "shop")
+	eventually(t, "an operator's wake starts what its user stopped", helloCheck(t, "shop"))
 }
 
 func TestDocsExampleWithoutComposeFile(t *testing.T) {

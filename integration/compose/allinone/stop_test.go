@@ -59,5 +59,6 @@ func TestStopByUserOutlastsRestartPolicy(t *testing.T) {
 		if state := containerState(t, "kept"); state != "exited" {
 			t.Fatalf("after a stop, it is %s", state)
 		}
+		awaitOutput(t, "wake kept --wait 30s", "kept is ready", true)
 	}
 }

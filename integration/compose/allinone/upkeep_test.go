@@ -92,8 +92,9 @@ func TestRenamedProjectIsNotWokenEmpty(t *testing.T) {
 	renamed.compose("up", "-d")
 	t.Cleanup(func() { renamed.compose("down") })
 	awaitOutput(t, "ls", "notes.jots", true)
+	awaitSite(t, http.StatusOK, "notes")
 	docker(t, "restart", proxyContainer)
-	awaitSite(t, http.StatusServiceUnavailable, "broken-function")
+	awaitSite(t, http.StatusOK, "notes")
 	awaitOutput(t, "doctor", old.dir+" no longer exists", true)
 	renamed.followAdvice("notes", "docker rm "+old.containerOf("notes"))
 	awaitSite(t, http.StatusOK, "notes")
@@ -150,16 +151,18 @@ func TestHostStaysWithItsOwnerAcrossRestarts(t *testing.T) {
 		copied.compose("stop")
 		production.compose("up", "-d", "--force-recreate")
 	})
-	copied.compose("down")
-	var next composeProject
-	expectOwner("production", func() { next = startSite(t, "successor", "") })
-	production.compose("down")
-	expectOwner("successor", func() {
+	expectOwner("production", func() {
+		production.compose("down")
+		awaitSite(t, http.StatusServiceUnavailable, "Function is down")
+		docker(t, "restart", proxyContainer)
+		awaitSite(t, http.StatusServiceUnavailable, "Function is down")
 		production.compose("up", "-d")
-		awaitOutput(t, "explain production", "it belongs to successor", true)
 	})
-	next.compose("down")
-	awaitSite(t, http.StatusOK, "production")
+	production.compose("down")
+	copied.compose("up", "-d")
+	expectOwner("copy", func() {})
+	production.compose("up", "-d")
+	expectOwner("production", func() { awaitOutput(t, "explain copy", "it belongs to production", true) })
 }
 
 // The migration's container has lost the network too, and must not make a later deployment fail.
