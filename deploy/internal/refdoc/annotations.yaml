@@ -130,8 +130,8 @@ sections:
           Requests for these paths neither wake the function nor keep it awake. While it is asleep they get 503 with the
           problem type `urn:slimfaas:asleep`. Begin an item with a method, or with `WS:` for WebSockets, to match only such
           requests. An item `header:NAME=VALUE` matches by a header instead, and `header:NAME` matches any value.
-          Case is ignored. A path can end in `=200`, as in `NoWakeUserAgents`, or in `=503`. It then matches whole segments,
-          whereas a plain `/health` also matches `/healthy-recipes`.
+          Case is ignored. A path can end in `=200`, as in `NoWakeUserAgents` but also for OPTIONS, or in `=503`. It then
+          matches whole segments, whereas a plain `/health` also matches `/healthy-recipes`.
       - name: SlimFaas/NoWakeUserAgents
         type: list
         example: kube-probe,UptimeRobot=200

@@ -25,7 +25,9 @@ sections:
   - route: POST,GET /wake-function/{function}
     id: wakeFunction
     summary: Wake a function
-    text: Starts a sleeping function without calling it, so that a later call has no cold start.
+    text: >-
+      Starts a sleeping function without calling it, so that a later call has no cold start. Only an operator's request
+      starts a container that was stopped with Docker.
     parameters: [waitForReplica]
     responses:
       204: {text: "The function is awake or starting. With `wait`, a replica is ready."}

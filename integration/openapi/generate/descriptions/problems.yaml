@@ -126,7 +126,7 @@ problems:
     action: Read logs while the function is awake, or collect them with your platform's log system.
   no-replica:
     statuses: [503]
-    meaning: No replica became ready in time, or the function keeps crashing at startup. The request was not delivered.
+    meaning: No replica became ready in time, the function keeps crashing at startup, or its container or that of a dependency was stopped or removed with Docker. The request was not delivered.
     action: >-
       Run `slimfaas explain FUNCTION` and `slimfaas logs FUNCTION`. If the function just starts slowly, raise
       `DefaultSync.HttpTimeout` in `SlimFaas/Configuration`, or retry after `Retry-After`.
