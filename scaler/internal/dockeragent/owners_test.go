@@ -55,12 +55,13 @@ func expectRefusals(t *testing.T, d *Driver, name, reason string) {
 	if state.Name == "" {
 		t.Fatalf("%s is not published", name)
 	}
-	reasons := slices.Concat(slices.Collect(maps.Values(state.RefusedHosts)), slices.Collect(maps.Values(state.RefusedPorts)))
+	reasons := slices.AppendSeq(slices.Collect(maps.Values(state.RefusedHosts)), maps.Values(state.RefusedPorts))
 	wantCount := len(contestedHosts) + 1
 	if reason == "" {
 		wantCount = 0
 	}
-	if len(reasons) != wantCount || slices.ContainsFunc(reasons, func(r string) bool { return !strings.Contains(r, reason) }) {
+	isOtherReason := func(r string) bool { return !strings.Contains(r, reason) }
+	if len(reasons) != wantCount || slices.ContainsFunc(reasons, isOtherReason) {
 		t.Errorf("refusals of %s = %q, want %d with %q", name, reasons, wantCount, reason)
 	}
 }
