@@ -123,7 +123,7 @@ func checkHomeExample(t *testing.T, name, caPath, unknownHostStatus string) {
 	p.compose("rm", "-sf", "visits")
 	eventually(t, "it is gone", func() error { return expectCurl(t, "404", publicURL+"/status-function/visits") })
 	for _, path := range []string{"/function/db/", "/explain/db", "/status-functions"} {
-		expect("404", site+path)
+		expect("503", site+path)
 	}
 }
 
