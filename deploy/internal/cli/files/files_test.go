@@ -135,6 +135,29 @@ func TestHandlerServesOnlyVisibleFiles(t *testing.T) {
 	}
 }
 
+func TestRedirectsEscapeNames(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{"C#", "100%", "a?b", "a b", "x:y", "é"} {
+		if err := os.MkdirAll(filepath.Join(dir, "tags", name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name+".txt"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for target, want := range map[string]string{
+		"/tags/C%23": "C%23/", "/tags/100%25": "100%25/", "/tags/a%3Fb?q=1": "a%3Fb/?q=1", "/tags/a%20b": "a%20b/",
+		"/tags/x:y": "./x:y/", "/tags/%C3%A9": "%C3%A9/", "/C%23.txt/": "../C%23.txt", "/tags/C%23/": "", "/tags%2FC%23": "",
+	} {
+		w := httptest.NewRecorder()
+		Handler(dir).ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
+		if got := w.Header().Get("Location"); got != want {
+			t.Errorf("Location for %s = %q, want %q", target, got, want)
+		}
+	}
+}
+
 func TestCommandServesUntilCanceled(t *testing.T) {
 	t.Parallel()
 	read, write := io.Pipe()

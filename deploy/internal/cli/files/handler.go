@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"mime"
 	"net/http"
+	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -62,7 +63,10 @@ func newHandler(dir string, isSPA bool) http.Handler {
 		if isSPA && fsys.isClientRoute(name, r) && fsys.servePage(w, indexPage, http.StatusOK) {
 			return
 		}
-		_, err = fs.Stat(fsys, cmp.Or(name, "."))
+		info, err := fs.Stat(fsys, cmp.Or(name, "."))
+		if err == nil && name != "" && redirectTrailingSlash(w, r, path.Base(name), info.IsDir()) {
+			return
+		}
 		if errors.Is(err, fs.ErrNotExist) && fsys.servePage(w, notFoundPage, http.StatusNotFound) {
 			return
 		}
@@ -72,6 +76,26 @@ func newHandler(dir string, isSPA bool) http.Handler {
 		}
 		http.FileServerFS(fsys).ServeHTTP(w, r)
 	})
+}
+
+// redirectTrailingSlash redirects a request for a directory without a final slash, or for a file with one, and reports
+// whether it did. http.FileServerFS would do so without escaping the name. The location is relative, because a proxy may
+// have removed a prefix.
+func redirectTrailingSlash(w http.ResponseWriter, r *http.Request, name string, isDir bool) bool {
+	written := r.URL.EscapedPath()
+	if isDir == strings.HasSuffix(written, "/") || strings.Contains(strings.ToLower(written), "%2f") {
+		return false
+	}
+	location := url.URL{
+		Path:     "../" + name,
+		RawQuery: r.URL.RawQuery,
+	}
+	if isDir {
+		location.Path = name + "/"
+	}
+	w.Header().Set("Location", location.String())
+	w.WriteHeader(http.StatusMovedPermanently)
+	return true
 }
 
 // siteFS is an fs.FS with only those files of a directory that may be served.
