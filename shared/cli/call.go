@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -69,12 +70,21 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 	return method, header, body, nil
 }
 
-// pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none.
+// unescapedPattern matches a percent escape, or else a character that a path or query cannot contain as it is.
+var unescapedPattern = regexp.MustCompile(`%[[:xdigit:]]{2}|[^\w.~!$&'()*+,;=:@/?\[\]-]`)
+
+// pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none. It escapes
+// what would break the request line or be dropped, such as a space or #, and keeps the user's own escapes.
 func pathArg(args []string) string {
 	if len(args) < 2 {
 		return "/"
 	}
-	return "/" + strings.TrimPrefix(args[1], "/")
+	return "/" + unescapedPattern.ReplaceAllStringFunc(strings.TrimPrefix(args[1], "/"), func(text string) string {
+		if len(text) > 1 && text[0] == '%' {
+			return text
+		}
+		return url.PathEscape(text)
+	})
 }
 
 func (cs commandSet) callCommand() *cobra.Command {
