@@ -80,6 +80,9 @@ func (c Configuration) WithAnnotations(annotations map[string]string) (Configura
 				errs = append(errs, fmt.Errorf("%s[%d]: %w", AnnotationSchedules, i, err))
 				continue
 			}
+			if err := checkScheduleFields(raw); err != nil { // nobody reads a response here, so the schedule still runs
+				errs = append(errs, fmt.Errorf("%s[%d]: %w", AnnotationSchedules, i, err))
+			}
 			c.Schedules = append(c.Schedules, schedule)
 		}
 	}

@@ -102,7 +102,7 @@ func ParseSchedule(body []byte) (Schedule, error) {
 }
 
 // ParseSchedules parses and validates a request body that holds one schedule, or an array of them as returned
-// by GET /job-schedules/{name}. isList reports whether it was an array.
+// by GET /job-schedules/{name}. isList reports whether it was an array. An unknown field is an error.
 func ParseSchedules(body []byte) (schedules []Schedule, isList bool, err error) {
 	rawSchedules := []json.RawMessage{body}
 	isList = bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("["))
@@ -117,6 +117,9 @@ func ParseSchedules(body []byte) (schedules []Schedule, isList bool, err error) 
 	}
 	for i, raw := range rawSchedules {
 		schedule, err := ParseSchedule(raw)
+		if err == nil {
+			err = checkScheduleFields(raw)
+		}
 		if err == nil {
 			_, err = schedule.Check()
 		}

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -67,6 +68,28 @@ func checkMisspelledFields(body []byte, prototype any) error {
 		}
 	}
 	return nil
+}
+
+// checkScheduleFields returns an error if a schedule's JSON has an unknown field at any depth. It accepts the read-only
+// fields of a listed schedule, so that one can be posted back.
+func checkScheduleFields(body []byte) error {
+	var listed struct {
+		Schedule
+		ID      json.RawMessage `json:"Id"`
+		Problem json.RawMessage `json:"Problem"`
+	}
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(&listed)
+	if err == nil {
+		return nil
+	}
+	name, isUnknown := strings.CutPrefix(err.Error(), "json: unknown field ")
+	if !isUnknown {
+		return err
+	}
+	return fmt.Errorf("%s: unknown field; a schedule has %s", printable.Escape(truncate(strings.Trim(name, `"`))),
+		strings.Join(structFieldNames(reflect.TypeFor[Schedule]()), ", "))
 }
 
 func structFieldNames(t reflect.Type) []string {

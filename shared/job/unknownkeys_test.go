@@ -1,6 +1,7 @@
 package job
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
@@ -18,6 +19,27 @@ func TestWarningsForUnknownAnnotations(t *testing.T) {
 		got := strings.Join(Warnings(map[string]string{key: "x", AnnotationJob: "true"}), "\n")
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("Warnings() for the annotation %q = %q, want %q", key, got, want)
+		}
+	}
+}
+
+func TestUnknownScheduleFieldIsAnError(t *testing.T) {
+	t.Parallel()
+	for fields, want := range map[string]string{
+		`"tz":"Asia/Kolkata"`:                             "tz: unknown field; a schedule has Args,",
+		`"Environments":[{"Name":"A","Text":"1"}]`:        "Text: unknown field",
+		`"timezone":"Europe/Rome","Id":"1","Problem":"x"`: "",
+	} {
+		list := `[{"Schedule":"0 3 * * *",` + fields + `}]`
+		_, _, requestErr := ParseSchedules([]byte(list))
+		c, errs := Configuration{}.WithAnnotations(map[string]string{AnnotationSchedules: list})
+		for _, err := range []error{requestErr, errors.Join(errs...)} {
+			if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+				t.Errorf("error for %s = %v, want %q", list, err, want)
+			}
+		}
+		if len(c.Schedules) != 1 {
+			t.Errorf("the annotation %s gives %d schedules, want 1", list, len(c.Schedules))
 		}
 	}
 }

@@ -98,11 +98,9 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
 		if isList {
-			warnOfUnknownField(w, body, &[]postedSchedule{})
 			writeCreated(w, ids)
 			return
 		}
-		warnOfUnknownField(w, body, &postedSchedule{})
 		writeCreated(w, ids[0])
 	}
 }
@@ -316,12 +314,4 @@ func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSche
 		list = append(list, item)
 	}
 	return list
-}
-
-// postedSchedule has the fields that are accepted when a schedule is created. It includes the read-only ones,
-// so that the output of GET can be posted back.
-type postedSchedule struct {
-	job.Schedule
-	ID      string `json:"Id"`
-	Problem string `json:"Problem"`
 }

@@ -48,7 +48,7 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		{"POST", "/job/report", `{"Arguments":["--dry-run"]}`, "Arguments"},
 		{"POST", "/job-schedules/report", schedule, ""},
 		{"POST", "/job-schedules/report", `{"Schedule":"0 0 * * *","Id":"1","Problem":"x"}`, ""},
-		{"POST", "/job-schedules/report", `[` + schedule + `,{"Schedule":"0 0 * * *","\"\r\n":1}]`, "unknown field ???r?n was"},
+		{"POST", "/job/report", `{"\"\r\n":1}`, "unknown field ???r?n was"},
 		{"DELETE", "/job/report/" + id, "", "ignored"},
 		{"DELETE", "/job-schedules/report/" + id, "", "ignored"},
 		{"POST", "/wake-function/fibonacci", "", "ignored"},
@@ -59,6 +59,9 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		if w.Code >= 300 || (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
 			t.Errorf("%s %s %s: %d with the warning %q, want %q", c.method, c.path, c.body, w.Code, got, c.warning)
 		}
+	}
+	if w := send("POST", "/job-schedules/report", `{"Schedule":"0 0 * * *","tz":"UTC"}`); w.Code != http.StatusBadRequest {
+		t.Errorf("status for a schedule with an unknown field = %d, want 400", w.Code)
 	}
 	if w := send("POST", "/wake-function/fibonacci", ""); w.Header().Get("Warning") != "" {
 		t.Errorf("without a key there is the warning %s", w.Header().Get("Warning"))

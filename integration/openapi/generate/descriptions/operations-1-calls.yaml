@@ -265,13 +265,13 @@ sections:
     text: >-
       Adds one cron schedule, or an array of schedules atomically. Each request adds new schedules unless it has an
       `Idempotency-Key`, so an application that registers its schedules at every start should send one.
+      An unknown field is an error.
     parameters: [scheduleIdempotencyKey]
     body: {text: One schedule or several., json: "ScheduleRequest | []ScheduleRequest"}
     responses:
       201:
         text: The ID, or an array of IDs if the body was an array.
         json: Created | []Created
-        headers: [Warning]
     problems: [invalid, bad-request, not-found, conflict, not-json, full, unavailable, outcome-unknown]
     example: |
       curl -X POST http://127.0.0.1:30021/job-schedules/report -H 'Content-Type: application/json' \
