@@ -105,6 +105,9 @@ type Spec struct {
 	NoLog bool
 	// Ports are those of the application. A descendant that listens on one is never spared. Zeros are ignored.
 	Ports []int
+	// ExpectedPort is where the calls for the application go until SetDetectedPort says otherwise, or 0. A stop
+	// includes the container that `docker run` has started on that port.
+	ExpectedPort int
 	// RestartsAfterSuccess says that the caller starts the command again even if it exits with status 0.
 	RestartsAfterSuccess bool
 }

@@ -78,7 +78,16 @@ func (p *Process) supervise(spec Spec) {
 		t.claimForegroundServers()
 	}
 	p.leftDescendants = !p.wasStopped && t.refresh() && len(t.members) > 0
-	if t.terminate(spec.GracePeriod) {
+	if spec.ExpectedPort != 0 && t.refresh() {
+		t.containerClients = t.findContainerClients()
+	}
+	graceExpired := t.terminate(spec.GracePeriod)
+	if len(t.containerClients) > 0 {
+		isForced := !graceExpired && len(t.members) > 0
+		t.stopContainers(spec, isForced)
+		graceExpired = t.refresh() && len(t.members) > 0 && graceExpired
+	}
+	if graceExpired {
 		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", describeProcesses(t.members),
 			spec.GracePeriod, unix.SignalName(p.stopSignal))
 		// Owner is the user's function, process or job that p belongs to, if any.
@@ -112,6 +121,8 @@ type processTree struct {
 	signaled map[int]uint64
 	// groupIsEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
 	groupIsEmpty bool
+
+	containerClients []containerClient // as of the start of the shutdown
 }
 
 // addOutsideListeners adds a server that a daemon outside the tree, such as Gradle's, runs for the command. Only the
