@@ -42,7 +42,7 @@ func listProcesses(status wire.LocalStatus) (processes []cli.Process) {
 		if !isHelper || c.Removed {
 			continue
 		}
-		p := cli.Process{Name: name, State: "Exited", PID: c.PID, Failure: c.Failure}
+		p := cli.Process{Name: name, State: "Done", PID: c.PID, Failure: c.Failure}
 		if c.Alive {
 			p.State = "Running"
 		} else if c.Failure != "" {

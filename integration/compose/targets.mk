@@ -11,7 +11,7 @@ ALLINONE_TESTS = export COMPOSE="$(COMPOSE)" && \
   cd allinone && $(root)/bin/allinone-e2e.test $(short) -test.v -test.run "$(or $(RUN),.)" \
     $(if $(SKIP),-test.skip "$(SKIP)") -test.timeout $(COMPOSE_TIMEOUT)
 PODMAN_TESTS = cd allinone && \
-  $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile|TestStopByUser|TestSitesWake)" -test.timeout 10m
+  $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile|TestStopByUser|TestSitesWake|TestLocalFunction)" -test.timeout 10m
 
 # The private engine has no network, so node-postgres is installed beforehand.
 POOL := bin/tools/pool/node_modules/pg

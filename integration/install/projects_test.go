@@ -184,8 +184,8 @@ processes:
 		}
 	}
 	wantStarts("worker", 1)
-	up.awaitOutput("migrate.*exited")
-	wantCLI(t, up, "ls", 0, "redis    Running", "migrate  Exited")
+	up.awaitOutput("migrate: is done")
+	wantCLI(t, up, "ls", 0, "redis    Running", "migrate  Done")
 	wantCLI(t, up, "logs --all", 0, "worker  | started")
 	if list := up.runCLI("ls", "--json"); strings.Contains(list, "redis") {
 		t.Errorf("a process is listed as a function: %s", list)

@@ -16,11 +16,13 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/docpage"
 )
 
-// serviceManifest has a function that serves the service's home directory, and a process that reports its privileges.
+// serviceManifest has two functions that serve the service's home directory, one of which needs an env file, and a
+// process that reports its privileges.
 const serviceManifest = `name: slimfaas
 cluster: {nodes: 1}
 functions:
-  shop: {command: [slimfaas, files, /var/lib/slimfaas/site], environmentFile: /etc/slimfaas/shop.env}
+  shop: {command: [slimfaas, files, /var/lib/slimfaas/site]}
+  billing: {command: [slimfaas, files, /var/lib/slimfaas/site], environmentFile: /etc/slimfaas/shop.env}
 processes:
   probe:
     command: |
@@ -203,11 +205,12 @@ func TestServiceSurvivesUpgradeRestoreAndRollback(t *testing.T) {
 			}
 			m.await(installStep(3), "starting")
 			m.await("sudo -u "+c.user+" slimfaas logs probe", "probed")
-			for _, command := range []string{"explain shop", "doctor"} {
+			for _, command := range []string{"explain billing", "doctor"} {
 				m.await("slimfaas "+command, "let the user "+c.user+" read it")
 			}
 			m.run(installStep(2) + "\n" + installStep(1))
-			m.await(`out=$(slimfaas explain shop); echo "$out" | grep environmentFile || echo readable`, "readable")
+			m.await(`out=$(slimfaas explain billing); echo "$out" | grep environmentFile || echo readable`, "readable")
+			m.await(curl+"/function/billing/note", "kept")
 			expectEverything()
 
 			m.run(backupStep(0) + "\n" + backupStep(2))

@@ -21,7 +21,7 @@ const processPollInterval = 200 * time.Millisecond
 // Process is a helper process of a local project, as `ls` shows it.
 type Process struct {
 	Name    string `json:"Name"`
-	State   string `json:"State"` // Running, Crashed or Exited
+	State   string `json:"State"` // Running, Crashed, Done (it exited with 0) or Exited (its project has stopped)
 	PID     int    `json:"Pid,omitempty"`
 	Failure string `json:"Failure,omitempty"`
 }

@@ -193,8 +193,6 @@ type LocalComponent struct {
 	Alive bool   `json:"alive"`
 	// Failure says why a helper process last exited, while it keeps exiting or stays down after an error.
 	Failure string `json:"failure,omitempty"`
-	// Warning describes a problem that does not keep a helper process from running, and suggests a fix.
-	Warning string `json:"warning,omitempty"`
 	// Removed is set once the project of a helper process has stopped.
 	Removed bool `json:"removed,omitempty"`
 }

@@ -17,7 +17,7 @@ import (
 type Application struct {
 	Manifest  []byte             // a slimfaas.local.yaml, with paths relative to the project
 	Functions []Function         // a summary for the user
-	Warnings  []manifest.Problem // about the lines of a Procfile that do not run
+	Warnings  []manifest.Problem // about the Procfiles, or lines of one, that do not run
 }
 
 // Function describes a detected function to the user. For example, Name is "my-app", Command is "npm start",
@@ -37,7 +37,7 @@ type startCommand struct {
 // appPlan is everything that a project runs.
 type appPlan struct {
 	webCommand     *startCommand
-	processes      []procfileEntry // long-running processes besides the web server
+	processes      []procfileEntry // what runs beside the web server
 	releaseCommand string          // the Procfile's `release` entry, which becomes a one-off job
 	envFile        string          // the env file of processes and releaseCommand
 	warnings       []manifest.Problem
@@ -52,16 +52,22 @@ var detectors = []func(project) (*startCommand, error){
 	detectDeno, detectBun, detectBunMainFile,
 }
 
+// Options replace parts of the detection. All are optional.
+type Options struct {
+	Name     string   // the application's name
+	Argv     []string // the user's command
+	Procfile string   // the name of the Procfile in the directory
+}
+
 // Detect determines how the application in dir is started. If argv is not empty, it is the user's command and
 // replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
 // to do.
 func Detect(dir string, argv, environ []string) (Application, error) {
-	return WithName("", dir, argv, environ)
+	return WithOptions(dir, environ, Options{Argv: argv})
 }
 
-// WithName is like Detect, but gives the application a name. If name is empty, it is derived from the
-// project.
-func WithName(name, dir string, argv, environ []string) (Application, error) {
+// WithOptions is like Detect, with more choices.
+func WithOptions(dir string, environ []string, o Options) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("resolving the directory: %w", err)
@@ -71,16 +77,20 @@ func WithName(name, dir string, argv, environ []string) (Application, error) {
 	} else if !info.IsDir() {
 		return Application{}, fmt.Errorf("%s is not a directory", dir)
 	}
-	pr := project{dir: dir, environ: environ, nameOverride: name}
-	if len(argv) > 0 {
-		return pr.generateManifest(appPlan{webCommand: commandFromArgs(pr, argv)})
-	}
-	plan := pr.readProcfile()
-	for _, detector := range detectors {
-		if plan.webCommand != nil {
-			break
+	pr := project{dir: dir, environ: environ, nameOverride: o.Name}
+	if len(o.Argv) > 0 {
+		command := commandFromArgs(pr, o.Argv)
+		if refusal := pr.checkCommand(command); refusal != "" {
+			return Application{}, errors.New(refusal)
 		}
-		plan.webCommand, err = detector(pr)
+		return pr.generateManifest(appPlan{webCommand: command})
+	}
+	plan, err := pr.readProcfile(o.Procfile)
+	if err != nil {
+		return Application{}, err
+	}
+	if plan.webCommand == nil {
+		plan.webCommand, err = pr.detectServer()
 		if err != nil {
 			return Application{}, err
 		}
@@ -92,6 +102,21 @@ func WithName(name, dir string, argv, environ []string) (Application, error) {
 		return Application{}, pr.notFoundError()
 	}
 	return pr.generateManifest(plan)
+}
+
+// detectServer returns the command of the first detector that finds one, or nil.
+func (pr project) detectServer() (*startCommand, error) {
+	for _, detector := range detectors {
+		if command, err := detector(pr); command != nil || err != nil {
+			return command, err
+		}
+	}
+	return nil, nil
+}
+
+// checkCommand returns why a command of the user would not run as it is written, or "".
+func (pr project) checkCommand(c *startCommand) (refusal string) {
+	return manifest.CheckCommand(c.writtenArgv(), manifest.NewVariables(pr.environ))
 }
 
 // commandFromArgs returns the command that the user gave. A single argument that contains spaces is a shell

@@ -99,8 +99,8 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			nil, ". .venv/bin/activate; gunicorn a", "Procfile",
 		},
 		{
-			"a Procfile without web",
-			files{"Procfile": "worker: node w.js\n", "package.json": `{"scripts":{"start":"node ."}}`},
+			"a Procfile with only release",
+			files{"Procfile": "release: node migrate.js\n", "package.json": `{"scripts":{"start":"node ."}}`},
 			nil, "npm start", "package.json",
 		},
 		{
@@ -297,7 +297,7 @@ func TestDetectExplainsWhatIsMissing(t *testing.T) {
 		"two programs": {
 			files{"go.mod": "module x", "cmd/a/a.go": goMain, "cmd/b/b.go": goMain}, "go run ./cmd/a",
 		},
-		"a Procfile without web": {files{"Procfile": "worker: x"}, "Procfile (with `web:`)"},
+		"a Procfile without web": {files{"Procfile": "worker: x"}, "add `web: COMMAND`"},
 		"a non-web Python script": {
 			files{"main.py": "import aiohttp, http.client\nif __name__ == '__main__':\n    asyncio.run(main())\n"},
 			"main.py does not start a server",

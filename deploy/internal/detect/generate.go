@@ -23,7 +23,7 @@ const idleTimeoutSeconds = "60"
 
 // generateManifest renders the detected commands as a slimfaas.local.yaml, and returns it with a summary for
 // the user. The web command becomes a function (an HTTP service that scales to zero), the release command a
-// job, and the other Procfile entries long-running processes.
+// job, and the other Procfile entries processes.
 func (pr project) generateManifest(plan appPlan) (Application, error) {
 	name := cmp.Or(pr.nameOverride, pr.defaultName())
 	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), DetectedFrom: plan.webCommand.detectedFrom}
@@ -36,6 +36,8 @@ func (pr project) generateManifest(plan appPlan) (Application, error) {
 		setEnvironmentFields(node, nil, plan.envFile)
 		// With "auto", SlimFaas picks a free port for the process.
 		setField(node, "port", stringNode("auto"))
+		// A line that exits with 0, such as one that seeds a database, is done.
+		setField(node, "restartPolicy", stringNode(string(manifest.RestartOnFailure)))
 		// A name that is too short for a manifest gets the suffix "-process".
 		setField(processes, usedNames.addUnique(padShortName(toHostLabel(entry.name), "-process")), node)
 	}
@@ -87,19 +89,21 @@ func (c *startCommand) functionNode() *yaml.Node {
 	return node
 }
 
+// writtenArgv returns the command as an argv, in which a shell line is unchanged.
+func (c *startCommand) writtenArgv() []string {
+	if c.shellLine != "" {
+		return []string{"sh", "-c", c.shellLine}
+	}
+	return c.argv
+}
+
 // displayCommand returns the command as the user would type it in a shell.
 func (c *startCommand) displayCommand() string {
+	command := manifest.FormatCommand(c.writtenArgv())
 	if c.shellLine != "" {
-		return c.shellLine
+		return command
 	}
-	words := make([]string, len(c.argv))
-	for i, word := range c.argv {
-		words[i] = strings.ReplaceAll(word, "{port}", "$PORT")
-		if word == "" || strings.ContainsAny(word, " \t\n\"'`\\$&|;<>()*?#~!") {
-			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
+	return strings.ReplaceAll(command, "{port}", "$PORT")
 }
 
 // placeholderPattern matches the placeholders in a manifest's command that SlimFaas replaces when it starts a

@@ -3,6 +3,10 @@ package manifest
 import (
 	"regexp"
 	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
 // shellWord matches the rest of a word in a command line, including quoted parts.
@@ -19,26 +23,64 @@ var secretPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`([?&][\w.-]+=)[^\s&"']+`),
 }
 
-// displayCommand returns the command in n as operators may see it. Variables are not expanded, and the values
-// of environment assignments, of flags named like credentials, and of credentials in URLs are masked.
+// FormatCommand returns argv on one line, as it would be typed in a shell. Of `sh -c SCRIPT`, it returns the script.
+func FormatCommand(argv []string) string {
+	if len(argv) == 3 && argv[0] == "sh" && argv[1] == "-c" {
+		return printable.Escape(scriptOnOneLine(argv[2]))
+	}
+	words := make([]string, len(argv))
+	for i, word := range argv {
+		words[i] = word
+		if word == "" || strings.ContainsAny(word, " \t\n\"'`\\$&|;<>()*?#~!") {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return printable.Escape(strings.Join(words, " "))
+}
+
+// scriptOnOneLine separates the commands of a script by semicolons, and drops its comments. A line break remains where
+// nothing can replace it, as in a here-document.
+func scriptOnOneLine(script string) string {
+	script = strings.TrimSpace(script)
+	file := parseScript(script)
+	if !strings.Contains(script, "\n") || len(file.Stmts) == 0 {
+		return script
+	}
+	var text strings.Builder
+	if err := syntax.NewPrinter(syntax.SingleLine(true)).Print(&text, file); err != nil {
+		return script
+	}
+	return strings.TrimSpace(text.String())
+}
+
+// displayCommand returns the command in n as operators may see it: on one line, with secrets masked, and without the
+// values of variables.
 func displayCommand(n *node) string {
 	if n == nil {
 		return ""
 	}
-	words := []string{n.unexpandedText()}
-	for _, item := range n.items {
+	if n.kind == scalar {
+		return printable.Escape(MaskSecrets(scriptOnOneLine(n.unexpandedText())))
+	}
+	var words []string
+	for i, item := range n.items {
 		word := item.unexpandedText()
-		// In a list, an assignment's value extends to the end of the item, unless the item is a shell script.
-		isScript := words[len(words)-1] == "-c"
-		if name := assignmentPattern.FindString(word); name != "" && !isScript {
+		// An assignment's value extends to the end of the item, unless the item is a shell script.
+		if i > 0 && words[i-1] == "-c" {
+			word = scriptOnOneLine(word)
+		} else if name := assignmentPattern.FindString(word); name != "" {
 			word = name + "***"
 		}
-		if strings.ContainsAny(word, " \t\n") {
+		if word == "" || strings.ContainsAny(word, " \t\n") {
 			word = "'" + word + "'"
 		}
 		words = append(words, word)
 	}
-	command := strings.Join(strings.Fields(strings.Join(words, " ")), " ")
+	return printable.Escape(MaskSecrets(strings.Join(words, " ")))
+}
+
+// MaskSecrets masks the values of environment assignments, of flags named like credentials, and of credentials in URLs.
+func MaskSecrets(command string) string {
 	for _, pattern := range secretPatterns {
 		command = pattern.ReplaceAllString(command, "${1}***${after}")
 	}

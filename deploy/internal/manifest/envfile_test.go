@@ -119,7 +119,7 @@ func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 		t.Errorf("of the process: %q", got)
 	}
 	var warnings []string
-	for _, w := range m.Warnings {
+	for _, w := range append(m.Warnings, m.Broken...) {
 		warnings = append(warnings, w.String())
 	}
 	all := strings.Join(warnings, "\n")
@@ -129,7 +129,7 @@ func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 	if want := file + ":3: "; !strings.HasPrefix(all, want) {
 		t.Errorf("warnings = %q, want them to begin with %q", all, want)
 	}
-	if want := "absent.env: env file cannot be read"; !strings.Contains(all, want) {
+	if want := "absent.env cannot be read"; !strings.Contains(all, want) {
 		t.Errorf("warnings = %q, want them to contain %q", all, want)
 	}
 	if strings.Contains(all, "hunter2") {

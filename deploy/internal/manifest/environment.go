@@ -21,57 +21,78 @@ const maxEnvFileWarnings = 10
 // them, but they are not part of the result. The caller must pass each value through [Expand], which fills in
 // the placeholders {port} and {replica}.
 //
-// A file or line that cannot be read is skipped with a warning, which never contains a value.
-func (f Function) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
-	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, inheritedEnv)
+// A line that cannot be read is skipped with a warning, which never contains a value. If the file cannot be read, the
+// function must not start: err says so, and env has the values from when the manifest was read.
+func (f Function) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string, err error) {
+	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, f.EnvironmentFileIsImplicit,
+		inheritedEnv)
 }
 
 // LoadEnvironment reads the process's env file again, like [Function.LoadEnvironment].
-func (p Process) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
-	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, inheritedEnv)
+func (p Process) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string, err error) {
+	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, p.EnvironmentFileIsImplicit,
+		inheritedEnv)
 }
 
 // LoadEnvironment is like [Function.LoadEnvironment], but the values are final: jobs have no {port} or {replica}. The
 // result replaces Configuration.Environments, which holds the values from when the manifest was read.
-func (j Job) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
-	env, warnings = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides, inheritedEnv)
+func (j Job) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string, err error) {
+	env, warnings, err = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides,
+		j.EnvironmentFileIsImplicit, inheritedEnv)
 	// The parser escapes placeholders in single-quoted values. Expand would undo that, but is not called for
 	// jobs.
-	return unescapePlaceholders(env), warnings
+	return unescapePlaceholders(env), warnings, err
 }
 
 // reloadEnvironment reads an env file again and applies overrides, the values of `environment:`, on top. If
 // file is empty, it returns a copy of envAtManifestRead. That happens when there is no env file that can be
 // read again.
 func reloadEnvironment(
-	envAtManifestRead map[string]string, file string, overrides map[string]string, inheritedEnv []string,
-) (map[string]string, []string) {
+	envAtManifestRead map[string]string, file string, overrides map[string]string, isImplicit bool, inheritedEnv []string,
+) (env map[string]string, warnings []string, err error) {
+	earlierEnv := map[string]string{}
+	maps.Copy(earlierEnv, envAtManifestRead)
 	if file == "" {
-		env := map[string]string{}
-		maps.Copy(env, envAtManifestRead)
-		return env, nil
+		return earlierEnv, nil, nil
 	}
 	if isStream(file) { // the file was replaced by a pipe or device since the manifest was read; opening could block
-		env, _ := reloadEnvironment(envAtManifestRead, "", nil, nil)
-		return env, []string{file + ": is not a regular file, so its earlier values are used"}
+		return earlierEnv, []string{file + ": is not a regular file, so its earlier values are used"}, nil
 	}
-	env, problems := loadEnvFile(file, overrides, NewVariables(inheritedEnv))
-	var warnings []string
-	for _, p := range problems {
+	content, err := readEnvFileIfRequired(file)
+	if err != nil {
+		return earlierEnv, nil, errors.New(describeUnreadable(file, err))
+	}
+	inherited := NewVariables(inheritedEnv)
+	preferred := Variables{}
+	if isImplicit {
+		for name, value := range inherited.withoutAssigned() {
+			preferred[name] = escapePlaceholders(value)
+		}
+	}
+	maps.Copy(preferred, overrides)
+	env, invalidLines := parseEnvFile(content, preferred, inherited)
+	for name := range env {
+		if value, isPreferred := preferred[name]; isPreferred {
+			env[name] = value
+		}
+	}
+	maps.Copy(env, overrides)
+	for _, p := range describeInvalidLines(file, invalidLines) {
 		warnings = append(warnings, p.String())
 	}
-	return env, warnings
+	return env, warnings, nil
 }
 
-// loadEnvFile returns the variables of an env file with overrides on top. Such a file is often not under version
-// control, and other tools skip lines that they cannot parse, so problems are only warnings.
-func loadEnvFile(path string, overrides, inheritedEnv Variables) (map[string]string, []Problem) {
-	var warnings []Problem
-	content, err := readEnvFileIfRequired(path)
-	if err != nil {
-		warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("env file cannot be read: %v", err)})
-	}
-	env, invalidLines := parseEnvFile(content, overrides, inheritedEnv)
+// withoutAssigned returns v without the variables that SlimFaas sets for each process, whatever the shell has.
+func (v Variables) withoutAssigned() Variables {
+	v = maps.Clone(v)
+	delete(v, "PORT")
+	delete(v, "SLIMFAAS_URL")
+	return v
+}
+
+// describeInvalidLines returns warnings and not errors, because other tools skip the lines that they cannot parse too.
+func describeInvalidLines(path string, invalidLines []invalidLine) (warnings []Problem) {
 	for i, invalidLine := range invalidLines {
 		if i == maxEnvFileWarnings {
 			warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("%d more lines are ignored", len(invalidLines)-i)})
@@ -83,8 +104,7 @@ func loadEnvFile(path string, overrides, inheritedEnv Variables) (map[string]str
 			Text: fmt.Sprintf("this line is ignored: it %v", invalidLine.err),
 		})
 	}
-	maps.Copy(env, overrides)
-	return env, warnings
+	return warnings
 }
 
 // readEnvFileIfRequired returns the content of an env file. The absence of an optional one is no error.
@@ -102,11 +122,15 @@ func UnreadableEnvFileWarning(path string) string {
 	if path == "" || isStream(path) {
 		return ""
 	}
-	_, err := readEnvFileIfRequired(path)
-	if err == nil {
-		return ""
+	if _, err := readEnvFileIfRequired(path); err != nil {
+		return describeUnreadable(path, err)
 	}
-	remedy := "correct the file or its path"
+	return ""
+}
+
+// describeUnreadable says that a program does not start because of its env file, and what to do.
+func describeUnreadable(path string, err error) string {
+	remedy := "create the file, which may be empty, or correct its path"
 	if errors.Is(err, fs.ErrPermission) {
 		name := strconv.Itoa(os.Getuid())
 		if current, err := user.Current(); err == nil {
@@ -114,18 +138,73 @@ func UnreadableEnvFileWarning(path string) string {
 		}
 		remedy = "let the user " + name + " read it"
 	}
-	return fmt.Sprintf("its environmentFile %s cannot be read (%v), so it starts without those variables; "+
-		"%s, which takes effect at the next start", path, err, remedy)
+	return fmt.Sprintf("its environmentFile %s cannot be read (%v), so it does not start: %s", path, err, remedy)
+}
+
+// MarkEnvFilesImplicit says that the user has not named the env files of m, which was generated from a Procfile.
+func (m *Manifest) MarkEnvFilesImplicit() {
+	for i := range m.Functions {
+		m.Functions[i].EnvironmentFileIsImplicit = true
+	}
+	for i := range m.Jobs {
+		m.Jobs[i].EnvironmentFileIsImplicit = true
+	}
+	for i := range m.Processes {
+		m.Processes[i].EnvironmentFileIsImplicit = true
+	}
+}
+
+// ShadowWarnings names the variables that the .env beside a Procfile and environ, the shell's NAME=value lines, set to
+// different values, and says which of the two takes precedence.
+func (m *Manifest) ShadowWarnings(environ []string) (warnings []Problem) {
+	shell := NewVariables(environ).withoutAssigned()
+	check := func(file string, isImplicit bool) {
+		if file == "" || !isProcfileEnv(file) || isStream(file) {
+			return
+		}
+		content, _ := readFileWithLimit(file) // m.Broken has the error
+		values, _ := parseEnvFile(content, nil, shell)
+		maps.DeleteFunc(unescapePlaceholders(values), func(name, value string) bool {
+			shellValue, isSet := shell[name]
+			return !isSet || shellValue == value
+		})
+		winner := "this file takes precedence, because the manifest names it"
+		if isImplicit {
+			winner = "the shell takes precedence"
+		}
+		warning := Problem{
+			File: file,
+			Text: "the shell also sets " + strings.Join(slices.Sorted(maps.Keys(values)), ", ") + "; " + winner,
+		}
+		if len(values) > 0 && !slices.Contains(warnings, warning) {
+			warnings = append(warnings, warning)
+		}
+	}
+	for _, f := range m.Functions {
+		check(f.EnvironmentFile, f.EnvironmentFileIsImplicit)
+	}
+	for _, j := range m.Jobs {
+		check(j.EnvironmentFile, j.EnvironmentFileIsImplicit)
+	}
+	for _, p := range m.Processes {
+		check(p.EnvironmentFile, p.EnvironmentFileIsImplicit)
+	}
+	return warnings
 }
 
 // isProcfileEnv reports whether path is the .env beside a Procfile, which is optional by convention.
 func isProcfileEnv(path string) bool {
-	return filepath.Base(path) == ".env" && slices.ContainsFunc([]string{"Procfile", "Procfile.dev"}, func(
-		name string,
-	) bool {
-		_, err := os.Stat(filepath.Join(filepath.Dir(path), name))
-		return err == nil
-	})
+	if filepath.Base(path) != ".env" {
+		return false
+	}
+	entries, _ := os.ReadDir(filepath.Dir(path)) // an unreadable directory has no Procfile
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return IsProcfile(e.Name()) })
+}
+
+// IsProcfile reports whether a file's name is Procfile, or that of a variant such as Procfile.dev.
+func IsProcfile(path string) bool {
+	name, _, _ := strings.Cut(filepath.Base(path), ".")
+	return name == "Procfile" && !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path))
 }
 
 // isStream reports whether path is a pipe, device or file descriptor, which another process cannot read a second time.
@@ -138,7 +217,7 @@ func isStream(path string) bool {
 }
 
 // readEnvironment reads `environment:` and `environmentFile:` from n, the YAML node of a function, job or
-// process, and adds warnings about the file to m. keyPath, such as "functions.shop", locates n in messages.
+// process, and adds the file's problems to m. keyPath, such as "functions.shop", locates n in messages.
 // It returns the values for the fields Environment, EnvironmentFile and EnvironmentOverrides.
 func (b *manifestBuilder) readEnvironment(
 	m *Manifest, n *node, keyPath string,
@@ -155,8 +234,22 @@ func (b *manifestBuilder) readEnvironment(
 		return overrides, "", nil
 	}
 	file = b.resolvePath(m, fileNode)
-	env, warnings := loadEnvFile(file, overrides, b.vars)
-	for _, w := range warnings {
+	content, err := readEnvFileIfRequired(file)
+	if err != nil && n.get("debugUrl") == nil {
+		shownPath := file
+		if fileNode.isSecret {
+			shownPath = fileNode.displayValue()
+		}
+		problem := b.problemAt(fileNode, keyPath, describeUnreadable(shownPath, err))
+		if isStream(file) { // no later start can read it
+			b.problems = append(b.problems, problem)
+		} else {
+			m.Broken = append(m.Broken, problem)
+		}
+	}
+	env, invalidLines := parseEnvFile(content, overrides, b.vars)
+	maps.Copy(env, overrides)
+	for _, w := range describeInvalidLines(file, invalidLines) {
 		// A path that came from a ${NAME} variable must not be shown, so displayValue masks it.
 		if fileNode.isSecret {
 			w.File = fileNode.displayValue()

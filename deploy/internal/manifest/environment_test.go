@@ -30,7 +30,7 @@ func writeFile(t *testing.T, path, content string) {
 
 // readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its Parts (the functions, jobs
 // and processes) through JSON, as `slimfaas up` does when it sends them to the supervisor, the process that
-// runs them. It also returns the manifest's warnings.
+// runs them. It also returns the manifest's problems.
 func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	t.Helper()
 	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifestWithEnvFile), nil)
@@ -45,7 +45,7 @@ func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return parts, m.Warnings
+	return parts, append(m.Warnings, m.Broken...)
 }
 
 func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
@@ -61,12 +61,12 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 
 	writeFile(t, file, "TOKEN=new\nOWN=file\nhunter2\nALL=${TOKEN},${OWN},${HOME}\n")
 	want := Variables{"TOKEN": "new", "OWN": "manifest", "ALL": "new,manifest,/home/me"}
-	for kind, load := range map[string]func([]string) (map[string]string, []string){
+	for kind, load := range map[string]func([]string) (map[string]string, []string, error){
 		"function": p.Functions[0].LoadEnvironment, "job": p.Jobs[0].LoadEnvironment,
 		"process": p.Processes[0].LoadEnvironment,
 	} {
 		// The argument of LoadEnvironment is the inherited environment, to which ${NAME} may refer.
-		got, warnings := load([]string{"HOME=/home/me", "TOKEN=shell"})
+		got, warnings, _ := load([]string{"HOME=/home/me", "TOKEN=shell"})
 		if !maps.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", kind, got, want)
 		}
@@ -79,10 +79,76 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	got, warnings := p.Functions[0].LoadEnvironment(nil)
-	if !maps.Equal(got, Variables{"OWN": "manifest"}) || len(warnings) != 1 {
-		t.Errorf("without the file: %q, warnings %q", got, warnings)
+	if _, _, err := p.Functions[0].LoadEnvironment(nil); err == nil || !strings.Contains(err.Error(), file) {
+		t.Errorf("error without the file = %v, want one that names it", err)
 	}
+}
+
+func TestMissingEnvFileIsAnErrorOfItsPrograms(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	m, err := ReadText(filepath.Join(dir, "m.yaml"), []byte(manifestWithEnvFile), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var keys []string
+	for _, p := range m.Broken {
+		keys = append(keys, p.Key)
+	}
+	if got, want := strings.Join(keys, " "), "functions.api jobs.clean processes.worker"; got != want {
+		t.Errorf("programs with an error = %q, want %q", got, want)
+	}
+	loaders := []func([]string) (map[string]string, []string, error){
+		m.Functions[0].LoadEnvironment, m.Jobs[0].LoadEnvironment, m.Processes[0].LoadEnvironment,
+	}
+	for i, load := range loaders {
+		if _, _, err := load(nil); err == nil {
+			t.Errorf("%s may start without its file, want an error", keys[i])
+		}
+	}
+	writeFile(t, filepath.Join(dir, ".env"), "")
+	for i, load := range loaders {
+		if _, _, err := load(nil); err != nil {
+			t.Errorf("error of %s with an empty file = %v, want none", keys[i], err)
+		}
+	}
+}
+
+func TestShellTakesPrecedenceOnlyOverImplicitEnvFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "Procfile"), "web: x\n")
+	writeFile(t, filepath.Join(dir, ".env"), "DB=real\nURL=pg://${DB}\nSAME=1\nEMPTY=file\nSLIMFAAS_URL=file\n")
+	shell := []string{"DB={port}", "SAME=1", "EMPTY=", "OTHER=1", "OWN=shell", "SLIMFAAS_URL=assigned"}
+	m, err := ReadText(filepath.Join(dir, "m.yaml"), []byte(manifestWithEnvFile), NewVariables(shell))
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(db, empty, winner string) {
+		t.Helper()
+		want := Variables{"DB": db, "URL": "pg://" + db, "SAME": "1", "EMPTY": empty, "OWN": "manifest", "SLIMFAAS_URL": "file"}
+		for _, load := range []func([]string) (map[string]string, []string, error){
+			m.Functions[0].LoadEnvironment, m.Processes[0].LoadEnvironment,
+		} {
+			got, _, _ := load(shell)
+			for name, value := range got {
+				got[name] = Expand(value, 5000, 0)
+			}
+			if !maps.Equal(got, want) {
+				t.Errorf("environment = %q, want %q", got, want)
+			}
+		}
+		if got, _, _ := m.Jobs[0].LoadEnvironment(shell); !maps.Equal(got, want) {
+			t.Errorf("environment of the job = %q, want %q", got, want)
+		}
+		wantText := "the shell also sets DB, EMPTY; " + winner
+		if got := m.ShadowWarnings(shell); len(got) != 1 || !strings.HasPrefix(got[0].Text, wantText) {
+			t.Errorf("warnings = %v, want only %q", got, wantText)
+		}
+	}
+	check("real", "file", "this file takes precedence")
+	m.MarkEnvFilesImplicit()
+	check("{port}", "", "the shell takes precedence")
 }
 
 func TestLoadEnvironmentWithoutFileReturnsEnvironment(t *testing.T) {
@@ -91,7 +157,7 @@ func TestLoadEnvironmentWithoutFileReturnsEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, warnings := p.Functions[0].LoadEnvironment(nil)
+	got, warnings, _ := p.Functions[0].LoadEnvironment(nil)
 	if !maps.Equal(got, Variables{"A": "1"}) || warnings != nil {
 		t.Errorf("got %q, warnings %q", got, warnings)
 	}
@@ -102,12 +168,12 @@ func TestEnvFileBesideProcfileIsOptional(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "Procfile"), "web: x\n")
 	p, readWarnings := readAsSupervisor(t, dir)
-	_, startWarnings := p.Functions[0].LoadEnvironment(nil)
-	if len(readWarnings) > 0 || len(startWarnings) > 0 {
-		t.Errorf("warnings = %v on reading and %q on starting, want none", readWarnings, startWarnings)
+	_, startWarnings, err := p.Functions[0].LoadEnvironment(nil)
+	if len(readWarnings) > 0 || len(startWarnings) > 0 || err != nil {
+		t.Errorf("problems = %v on reading, and %q, %v on starting, want none", readWarnings, startWarnings, err)
 	}
 	writeFile(t, filepath.Join(dir, ".env"), "A=1\n")
-	if got, _ := p.Functions[0].LoadEnvironment(nil); got["A"] != "1" {
+	if got, _, _ := p.Functions[0].LoadEnvironment(nil); got["A"] != "1" {
 		t.Errorf("after the file was created: %q", got)
 	}
 }
@@ -117,12 +183,12 @@ func TestSingleQuotesProtectPlaceholders(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, ".env"), "FORMAT='{port}/{replica}'\nBOTH={port} ${FORMAT}\n")
 	p, _ := readAsSupervisor(t, dir)
-	env, _ := p.Functions[0].LoadEnvironment(nil)
+	env, _, _ := p.Functions[0].LoadEnvironment(nil)
 	// Expand replaces {port} with 5000 and {replica} with 1, except where they were in single quotes.
 	if got := Expand(env["BOTH"], 5000, 1); got != "5000 {port}/{replica}" {
 		t.Errorf("expanded BOTH of the function = %q, want %q", got, "5000 {port}/{replica}")
 	}
-	env, _ = p.Jobs[0].LoadEnvironment(nil)
+	env, _, _ = p.Jobs[0].LoadEnvironment(nil)
 	if env["FORMAT"] != "{port}/{replica}" || p.Functions[0].Environment["FORMAT"] != "{port}/{replica}" {
 		t.Errorf("job: %q, snapshot: %q", env, p.Functions[0].Environment)
 	}
@@ -131,7 +197,7 @@ func TestSingleQuotesProtectPlaceholders(t *testing.T) {
 func TestEnvFileExpansionIsBounded(t *testing.T) {
 	t.Parallel()
 	file := writeEnvFile(t, "A=0123456789\n"+strings.Repeat("A=${A}${A}\n", 100)+"LAST=1\n")
-	env, warnings := Function{EnvironmentFile: file}.LoadEnvironment(nil)
+	env, warnings, _ := Function{EnvironmentFile: file}.LoadEnvironment(nil)
 	// The one warning beyond the limit says how many more lines were ignored.
 	if len(env["A"]) > maxExpandedBytes || env["LAST"] != "1" || len(warnings) != maxEnvFileWarnings+1 {
 		t.Errorf("A has %d bytes, LAST is %q, warnings: %q", len(env["A"]), env["LAST"], warnings)
@@ -152,7 +218,7 @@ func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, warnings := m.Functions[0].LoadEnvironment(nil); got["A"] != "1" || warnings != nil {
+	if got, warnings, _ := m.Functions[0].LoadEnvironment(nil); got["A"] != "1" || warnings != nil {
 		t.Errorf("got %q, warnings %q", got, warnings)
 	}
 }

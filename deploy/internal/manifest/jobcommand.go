@@ -31,21 +31,21 @@ func (j Job) CheckArgs(args []string) error {
 		return nil
 	}
 	return fmt.Errorf(`the job's command would ignore or execute argument %d: leave it out, `+
-		`or write the command as a string with "$@" where the arguments belong, `+
-		`in parentheses and without eval or sh -c: (./program "$@")`, *j.MaxArgs+1)
+		`or write the command as a string without eval or sh -c, and with "$@" after the program that is to get it, `+
+		`as in: ./purge "$@" && echo done`, *j.MaxArgs+1)
 }
 
 // readJobCommand returns Job.Command and Job.MaxArgs. env holds the job's own variables.
 func (b *manifestBuilder) readJobCommand(n *node, keyPath string, env map[string]string) (argv []string, maxArgs *int) {
 	argv = b.readCommand(n, keyPath)
+	if refusal := checkCommandNode(n, argv, b.variablesWith(env)); refusal != "" {
+		b.addProblem(n, keyPath, "%s", refusal)
+	}
 	switch {
 	case len(argv) == 0:
 		return nil, nil
 	case n.kind == scalar:
-		vars := Variables{}
-		maps.Copy(vars, b.vars)
-		maps.Copy(vars, env)
-		script, maxArgs := scriptWithArgs(n.text, vars)
+		script, maxArgs := ScriptWithArgs(n.text, b.variablesWith(env))
 		// The final "sh" becomes $0, so that the run's arguments start at $1.
 		return []string{"sh", "-c", script, "sh"}, maxArgs
 	case takesArgs(argv):
@@ -54,23 +54,17 @@ func (b *manifestBuilder) readJobCommand(n *node, keyPath string, env map[string
 	return argv, new(0)
 }
 
-// scriptWithArgs adds "$@" to the last command of a script, if the arguments belong there. Otherwise it returns the
-// script as it is, with the number of arguments that it reads.
-//
-// They belong there in a script of one line, such as `cd app && ./purge`, and in one of several lines without a final
-// newline. They do not if that command already has "$@", or if it uses $1 and ends in a newline, a semicolon or a
-// comment. A script that ends in a subshell, a loop or another compound command gets them only as $1, $2 and "$@".
-func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
+// ScriptWithArgs adds "$@" to a job's script if that is one simple command, which may follow `cd DIR &&`, and does not
+// read its arguments itself. It returns any other script as it is. maxArgs is the number of arguments that the result
+// reads, or nil for any number.
+func ScriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 	file := parseScript(text)
 	if misusesAllArgs(file, env) {
 		return text, new(0)
 	}
-	call := lastCall(file)
-	if call == nil || !isOpenEnded(text, file, call) || slices.ContainsFunc(call.Args, isAllArgs) {
-		return text, countReadArgs(file)
-	}
-	if onlySetsStatus(file, call) {
-		return text, countReadArgs(file)
+	call := onlyCall(file)
+	if maxArgs = countReadArgs(file); call == nil || maxArgs == nil || *maxArgs > 0 {
+		return text, maxArgs
 	}
 	// This is before any redirection, because dash begins a new command at bash's `&>`.
 	end := min(int(call.End().Offset()), len(text))
@@ -78,27 +72,36 @@ func scriptWithArgs(text string, env Variables) (script string, maxArgs *int) {
 	if !takesArgs(approximateArgv(file, call, env)) {
 		program := findComputedProgram(file, call, env)
 		if program == nil {
-			return text, countReadArgs(file)
+			return text, maxArgs
 		}
 		// If the word turns out empty, this keeps it as a program that is not found, so no argument takes its place.
 		programEnd := min(int(program.End().Offset()), end)
 		script = script[:programEnd] + `${1+""}` + script[programEnd:]
 	}
 	// A final backslash would join "$@" to the last word.
-	if extended := lastCall(parseScript(script)); extended == nil || !slices.ContainsFunc(extended.Args, isAllArgs) {
-		return text, countReadArgs(file)
+	if extended := onlyCall(parseScript(script)); extended == nil || !slices.ContainsFunc(extended.Args, isAllArgs) {
+		return text, maxArgs
 	}
 	return script, nil
 }
 
-// onlySetsStatus reports whether call just ends a longer script, as in `./purge || exit 1`, and so would ignore
-// arguments that were meant for an earlier command.
-func onlySetsStatus(file *syntax.File, call *syntax.CallExpr) bool {
-	if len(call.Args) == 0 || file.Stmts[0].Cmd == call {
-		return false
+// onlyCall returns the simple command of which a script consists, apart from a leading `cd DIR &&`, or nil. A command
+// with a here-document is none, because an interpreter would take an argument for its program instead.
+func onlyCall(file *syntax.File) *syntax.CallExpr {
+	if len(file.Stmts) != 1 || file.Stmts[0].Background {
+		return nil
 	}
-	name := strings.TrimPrefix(strings.TrimPrefix(call.Args[0].Lit(), "/usr"), "/bin/")
-	return slices.Contains([]string{":", "false", "true"}, name) || (name == "exit" && len(call.Args) > 1)
+	stmt := file.Stmts[0]
+	if list, ok := stmt.Cmd.(*syntax.BinaryCmd); ok && list.Op == syntax.AndStmt {
+		if first, ok := list.X.Cmd.(*syntax.CallExpr); ok && len(first.Args) > 0 && first.Args[0].Lit() == "cd" {
+			stmt = list.Y
+		}
+	}
+	if slices.ContainsFunc(stmt.Redirs, func(r *syntax.Redirect) bool { return r.Hdoc != nil }) {
+		return nil
+	}
+	call, _ := stmt.Cmd.(*syntax.CallExpr)
+	return call
 }
 
 // misusesAllArgs reports whether a script has "$@" after eval, which executes it, or after `sh -c SCRIPT`, which drops
@@ -119,7 +122,7 @@ func misusesAllArgs(file *syntax.File, env Variables) (found bool) {
 }
 
 // findComputedProgram returns the word that names call's program if only running the script tells its value, as in
-// `$(which tool) -v` and `. ./env.sh; exec $TOOL`. Otherwise it returns nil.
+// `$(which tool) -v`. Otherwise it returns nil.
 func findComputedProgram(file *syntax.File, call *syntax.CallExpr, env Variables) *syntax.Word {
 	words := call.Args
 	if len(words) > 0 && words[0].Lit() == "exec" {
@@ -132,68 +135,12 @@ func findComputedProgram(file *syntax.File, call *syntax.CallExpr, env Variables
 	if rest := approximateArgv(file, &syntax.CallExpr{Args: words}, env); len(rest) > 0 && !belongsToLauncher(rest[0]) {
 		return nil
 	}
-	for n := range syntax.Preorder(file) {
-		switch n := n.(type) {
-		case *syntax.CmdSubst:
+	for n := range syntax.Preorder(words[0]) {
+		if _, ok := n.(*syntax.CmdSubst); ok {
 			return words[0]
-		case *syntax.CallExpr:
-			if len(n.Args) > 0 && slices.Contains([]string{".", "read", "source"}, n.Args[0].Lit()) {
-				return words[0]
-			}
 		}
 	}
 	return nil
-}
-
-// parseScript parses text for sh, which is bash on some systems. A script that cannot be parsed counts as empty, so it
-// runs only without arguments.
-func parseScript(text string) *syntax.File {
-	for _, language := range []syntax.LangVariant{syntax.LangPOSIX, syntax.LangBash} {
-		if file, err := syntax.NewParser(syntax.Variant(language)).Parse(strings.NewReader(text), ""); err == nil {
-			return file
-		}
-	}
-	return &syntax.File{}
-}
-
-// lastCall returns the simple command with which a script ends, or nil if it ends in another way, as a loop does.
-func lastCall(file *syntax.File) *syntax.CallExpr {
-	if len(file.Stmts) == 0 {
-		return nil
-	}
-	for stmt := file.Stmts[len(file.Stmts)-1]; stmt != nil && !stmt.Background; {
-		switch command := stmt.Cmd.(type) {
-		case *syntax.BinaryCmd:
-			stmt = command.Y
-		case *syntax.TimeClause:
-			stmt = command.Stmt
-		case *syntax.CallExpr:
-			return command
-		default:
-			return nil
-		}
-	}
-	return nil
-}
-
-// isOpenEnded reports whether arguments continue call, the last command of a script: not even a newline follows
-// that command, or the script has one line of code and call does not place the arguments itself. The last line of a
-// longer script is often just `echo done`.
-func isOpenEnded(text string, file *syntax.File, call *syntax.CallExpr) bool {
-	joinLines := strings.NewReplacer("\\\n", "").Replace
-	last := file.Stmts[len(file.Stmts)-1]
-	for n := range syntax.Preorder(last) {
-		if redirect, ok := n.(*syntax.Redirect); ok && redirect.Hdoc != nil && redirect.Hdoc.Pos().After(call.End()) {
-			return false
-		}
-	}
-	end := min(int(last.End().Offset()), len(text))
-	readArgs := countReadArgs(call)
-	placesArgs := readArgs == nil || *readArgs > 0
-	if code := text[file.Stmts[0].Pos().Offset():end]; !placesArgs && !strings.Contains(joinLines(code), "\n") {
-		return true
-	}
-	return !last.Semicolon.IsValid() && strings.Trim(joinLines(text[end:]), " \t") == ""
 }
 
 // isAllArgs reports whether a word is "$@", with or without quotes and braces.

@@ -70,19 +70,22 @@ func TestJobArgumentsReachTheirCommand(t *testing.T) {
 	for want, commands := range map[string][]any{
 		"[a b][c]": {
 			"show", "show\n", "show;", "show # it's new\n\n", "show ; # new", "# first\nshow\n", "cd . && show\n",
-			"cd .\nshow", "A=é \\\n show\n", "show \\\n", "show >log 2>&1\n", "show &>log", "true | show", "exec env A=1 show",
-			"$TOOL", "${UNSET:-show}", `tool=show; "$tool"`, "tool=show; $tool", "sh -e show", "cat show | sh -s --",
-			`show "$@"`, "cd .\nshow \"$@\"\necho done\n", `(show "$1" "$2")`, `for a; do show "$a"; done`,
-			`while [ $# -gt 0 ]; do show "$1"; shift; done`, `f() { show "$@"; }; f`, "cat <<E\nx\nE\nshow",
+			"cd . &&\n  show", "A=é \\\n show\n", "show \\\n", "show >log 2>&1\n", "show &>log", "exec env A=1 show",
+			"$TOOL", "${UNSET:-show}", "sh -e show", `show "$@"`, "cd .\nshow \"$@\"\necho done\n", `(show "$1" "$2")`,
+			`for a; do show "$a"; done`, `while [ $# -gt 0 ]; do show "$1"; shift; done`, `f() { show "$@"; }; f "$@"`,
 			`sh -c 'show "$@"' sh`, []string{"./show"}, []string{"sh", "-c", `show "$0" "$1"`},
-			"$(command -v show)", "tool=`command -v show`; exec $tool", "echo tool=show >vars; . ./vars && $tool\n",
-			"nice -n 1 show", `(show "$@" && show)`, `sh show "$@"`, `show "$1" "$2" # note`, "exec show \"$1\" \"$2\"\n",
-			"echo $1; show\n", "$${UNSET:=show}", "$${UNSET-show}", "echo show >name; read tool <name; $tool",
-			"mkdir -p bin; cp show bin/command; bin/command", `show "$@" || exit 1`,
+			"$(command -v show)", "exec `command -v show`", "nice -n 1 show", `(show "$@" && show)`, `sh show "$@"`,
+			`show "$1" "$2"`, `show "$1" "$2" # note`, "exec show \"$1\" \"$2\"\n", "$${UNSET:=show}", "$${UNSET-show}",
+			`show "$@" || exit 1`, `show "$@" && echo done`, `show "$@" | tee log`, `show "$@"; show`,
+			`tool=show; "$tool" "$@"`, `mkdir -p bin; cp show bin/command; bin/command "$@"`,
 		},
 		"[-v][a b][c]": {"$(command -v show) -v"},
-		"[c][a b][c]":  {`show "$2"`},
+		"[c]":          {`show "$2"`},
 		refused: {
+			"show && echo done", "show; echo done", "show | tee log", "true && show", "true | show", "cd .\nshow",
+			"cd .; show", "cd . || show", "cd . && show && echo done", "cd . && show | cat", "cd . && (show)",
+			"tool=show; $tool", "cat show | sh -s --", `f() { show "$@"; }; f`, "cat <<E\nx\nE\nshow", "echo $1; show\n",
+			"show <<E\nx\nE", "echo tool=show >vars; . ./vars && $tool\n",
 			"show \"$1\"\n", "TOOL=; $${TOOL-show}", "/usr/bin/env", "show || exit 1", "show || true", "show; :",
 			"show || /bin/true",
 			"timeout 5m sh -c show", "nice -n 10 sh -c show", "sudo -u app sh -c show", "flock lock sh -c show",
@@ -102,9 +105,25 @@ func TestJobArgumentsReachTheirCommand(t *testing.T) {
 	}
 }
 
+func TestScheduleWithRefusedArgumentsIsAnError(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("m.yaml", []byte(`
+jobs:
+  purge:
+    command: ./purge && echo done
+    annotations: {SlimFaas/Schedules: [{Schedule: "0 3 * * *", Args: [--dry-run]}]}
+`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(m.Broken) != 1 || !strings.Contains(m.Broken[0].Text, `./purge "$@" && echo done`) || len(m.Jobs) != 1 {
+		t.Errorf("errors = %v and %d jobs, want the job, and one error that shows where \"$@\" belongs", m.Broken, len(m.Jobs))
+	}
+}
+
 func TestArgumentDoesNotReplaceAnEmptyProgram(t *testing.T) {
 	for _, shell := range []string{"sh", "bash"} {
-		for _, command := range []string{"$(true)", "exec $(true)", "tool=$(echo ' '); $tool", ". /dev/null; $UNSET"} {
+		for _, command := range []string{"$(true)", "exec $(true)", "cd . && $(echo ' ')"} {
 			args := slices.Concat(readJobWithCommand(t, toJSON(command)).Command[1:], []string{"true"})
 			if err := exec.CommandContext(t.Context(), shell, args...).Run(); err == nil {
 				t.Errorf("%s %q succeeded, want it to find no program", shell, args)
@@ -147,11 +166,12 @@ func TestRandomJobArgumentsArriveAsWordsOrAreRefused(t *testing.T) {
 	})
 	dir, arrivals := newJobDir(t), 0
 	for range rounds {
-		script := pick("", "", "cd . && ", "set -e; ", "set -e\n", "# it's $1\n", "true | ", "false ||\n", "cat <<E\né\nE\n") +
+		script := pick("", "", "", "cd . && ", "cd . && ", "set -e; ", "set -e\n", "# it's $1\n", "true | ", "false ||\n", "cat <<E\né\nE\n") +
 			pick("%", "%", "%", "(%)", "{ %; }", "for i in 1; do %; done", "if true\nthen %\nfi", "case a in a) %;; esac") +
-			pick("", "", ";", " # $@", "; # note", "\n", "\n# end", " &", " >log", "; A=1", "; >log", "; $UNSET", "; exec",
-				" <<E\ntext\nE")
+			pick("", "", "", "", ";", " # $@", "; # note", "\n", "\n# end", " &", " >log", "; A=1", "; >log", "; $UNSET", "; exec",
+				" <<E\ntext\nE", " && echo done", " | cat")
 		script = strings.Replace(script, "%", pick("show fixed", `show fixed "$@"`, "A=1 show \\\n'fixed'", "$TOOL fixed",
+			`$TOOL fixed "$@"`, `exec show fixed "$@"`,
 			"exec show fixed", "eval show fixed", "sh -c 'show fixed'"), 1)
 		var args []string
 		want := "[fixed]"
@@ -180,7 +200,7 @@ func FuzzScriptWithArgs(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		script, maxArgs := scriptWithArgs(text, Variables{})
+		script, maxArgs := ScriptWithArgs(text, Variables{})
 		if maxArgs != nil && script != text {
 			t.Errorf("script with limited arguments = %q, want it unchanged: %q", script, text)
 		}

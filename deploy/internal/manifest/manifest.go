@@ -31,9 +31,8 @@ type Manifest struct {
 
 	// Warnings lists findings that do not affect how the stack runs.
 	Warnings []Problem `json:"Warnings"`
-	// Broken lists the non-fatal errors: invalid function annotations and invalid job settings. They do not
-	// make the manifest invalid: the affected functions and jobs use defaults, and are shown with their
-	// problems.
+	// Broken lists the errors of single programs, which do not keep the others from running. An invalid annotation
+	// or job setting is replaced by its default. A refused command or an unreadable env file prevents a start.
 	Broken []Problem `json:"Broken"`
 }
 
@@ -84,7 +83,7 @@ type State struct {
 type Function struct {
 	Name        string            `json:"Name"`
 	Command     []string          `json:"Command"`
-	Dir         string            `json:"Dir"`      // absolute
+	Dir         string            `json:"Dir"`      // absolute; a path only after Expand
 	DebugURL    string            `json:"DebugURL"` // http://host:port of an external process; replaces Command
 	Annotations map[string]string `json:"Annotations"`
 	Environment map[string]string `json:"Environment"`
@@ -103,6 +102,10 @@ type Function struct {
 	EnvironmentFile string `json:"EnvironmentFile,omitempty"`
 	// EnvironmentOverrides is `environment:` alone. It is set only together with EnvironmentFile.
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"`
+	// EnvironmentFileIsImplicit is set for the .env of a Procfile, over which the inherited variables take precedence.
+	EnvironmentFileIsImplicit bool `json:"EnvironmentFileIsImplicit,omitempty"`
+	// Refusal says why the function must not start, because a command would not run as it is written. It may be empty.
+	Refusal string `json:"Refusal,omitempty"`
 	// DisplayCommand is Command as it may be shown to operators, without secrets.
 	DisplayCommand string `json:"DisplayCommand,omitempty"`
 	// AddedHost is the name that WithHost has added to SlimFaas/Host, if any.
@@ -148,6 +151,8 @@ type Job struct {
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
 	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // from SIGTERM to SIGKILL; 0 if not set
 
+	EnvironmentFileIsImplicit bool `json:"EnvironmentFileIsImplicit,omitempty"` // see Function
+
 	// MaxArgs is the number of arguments that Command can take, or nil for any number. See CheckArgs.
 	MaxArgs *int `json:"MaxArgs,omitempty"`
 }
@@ -167,6 +172,9 @@ type Process struct {
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
 	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // from SIGTERM to SIGKILL; 0 if not set
+
+	EnvironmentFileIsImplicit bool   `json:"EnvironmentFileIsImplicit,omitempty"` // see Function
+	Refusal                   string `json:"Refusal,omitempty"`                   // see Function
 }
 
 // RestartPolicy determines when a process that exited is restarted.

@@ -45,6 +45,8 @@ type node struct {
 	rawText  string  // text before variables were substituted; set only if isSecret is
 	items    []*node // the elements of a list
 	fields   []field // the keys of a mapping, in file order
+
+	foldedSource string // the content of the file, if the scalar is a `>` block, whose lines YAML has joined
 }
 
 // field is one key of a mapping.
@@ -81,6 +83,7 @@ func (n *node) displayValue() string {
 // fileLoader turns one YAML file into a node tree.
 type fileLoader struct {
 	file      string
+	content   string
 	nodeCount int // nodes converted so far; limited by maxNodes
 	problems  []Problem
 }
@@ -100,7 +103,10 @@ func loadFile(path string) (*node, []Problem) {
 
 // parse parses the content of a file. path is used only in problems.
 func parse(path, content string) (*node, []Problem) {
-	l := &fileLoader{file: path}
+	l := &fileLoader{
+		file:    path,
+		content: typed.NormalizeFile(content),
+	}
 	decoder := yaml.NewDecoder(strings.NewReader(content))
 	var document yaml.Node
 	if err := decoder.Decode(&document); err != nil {
@@ -176,6 +182,9 @@ func (l *fileLoader) convertNode(yamlNode *yaml.Node, schema *shape, keyPath str
 	switch yamlNode.Kind {
 	case yaml.ScalarNode:
 		n.kind = scalar
+		if yamlNode.Style&yaml.FoldedStyle != 0 {
+			n.foldedSource = l.content
+		}
 		if yamlNode.Tag == "!!null" {
 			n.kind = null
 			return n // `null` is allowed for any key; merge then removes the key

@@ -21,7 +21,7 @@ func Expand(text string, port, replicaIndex int) string {
 }
 
 // escapePlaceholders escapes each {port} and {replica} in a text, so that Expand restores it instead of
-// replacing it. It is used for single-quoted values in env files, which are literal.
+// replacing it. It is for literal text, such as a single-quoted value in an env file, or the manifest's directory.
 var escapePlaceholders = strings.NewReplacer("{port}", "{"+escapeMarker+"port}", "{replica}",
 	"{"+escapeMarker+"replica}").Replace
 

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/url"
@@ -234,13 +235,15 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
-	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
+	out.Dir = b.resolvePathIn(escapePlaceholders(m.Dir), n.get("workingDirectory"))
 	out.Command = b.readCommand(n.get("command"), keyPath+".command")
 	out.DisplayCommand = displayCommand(n.get("command"))
 	if debug := n.get("debugUrl"); debug != nil {
 		out.DebugURL, out.Command, out.DisplayCommand = b.readDebugURL(debug, keyPath+".debugUrl"), nil, ""
 	} else if len(out.Command) == 0 {
 		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that you start yourself)")
+	} else {
+		out.Refusal = b.refuseMisreadCommand(m, n.get("command"), keyPath+".command", out.Command, out.Environment)
 	}
 	problems, _ := function.Review(f.key, out.Annotations)
 	spec, _ := function.Parse(f.key, out.Annotations)
@@ -248,6 +251,8 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 	out.Shutdown = b.readShutdown(n.get("shutdown"), keyPath+".shutdown", spec.TCPOnly)
 	out.SkipsWatch = !b.readBool(n.get("watch"), keyPath+".watch", true)
 	out.HealthCommand = b.readHealthCommand(n, keyPath+".health")
+	out.Refusal = cmp.Or(out.Refusal, b.refuseMisreadCommand(m, n.get("health").get("command"),
+		keyPath+".health.command", out.HealthCommand, out.Environment))
 	out.markIfHealthIsGuessed(n.get("health"), len(problems) == 0)
 	for _, p := range problems {
 		// Broken lists errors that do not invalidate the manifest.
@@ -369,7 +374,7 @@ func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable boo
 	}
 	for _, schedule := range out.Configuration.Schedules {
 		if err := out.CheckArgs(schedule.Args); err != nil {
-			m.Warnings = append(m.Warnings, b.problemAt(n.get("command"), keyPath, "a schedule's runs will fail: "+err.Error()))
+			b.addProblem(n.get("command"), keyPath, "a schedule's runs will fail: %v", err)
 		}
 	}
 	return out, true
@@ -388,6 +393,7 @@ func (b *manifestBuilder) addProcess(m *Manifest, f field) {
 	}
 	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
+	out.Refusal = b.refuseMisreadCommand(m, n.get("command"), keyPath+".command", out.Command, out.Environment)
 	// The default of 0 means that no timeout is set.
 	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		keyPath+".shutdown.timeoutSeconds", 0)

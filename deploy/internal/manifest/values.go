@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"fmt"
+	"maps"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -94,6 +95,28 @@ func (b *manifestBuilder) readCommand(n *node, keyPath string) []string {
 	return out
 }
 
+// refuseMisreadCommand returns why the command in n would not run as it is written, or "". It adds that to m.Broken, so
+// that the other programs still run. env holds the program's own variables.
+func (b *manifestBuilder) refuseMisreadCommand(
+	m *Manifest, n *node, keyPath string, argv []string, env map[string]string,
+) (refusal string) {
+	text := checkCommandNode(n, argv, b.variablesWith(env))
+	if text == "" {
+		return ""
+	}
+	problem := b.problemAt(n, keyPath, text)
+	m.Broken = append(m.Broken, problem)
+	return problem.String()
+}
+
+// variablesWith returns the variables of the shell, with env on top.
+func (b *manifestBuilder) variablesWith(env map[string]string) Variables {
+	vars := Variables{}
+	maps.Copy(vars, b.vars)
+	maps.Copy(vars, env)
+	return vars
+}
+
 func (b *manifestBuilder) readStringMap(n *node, keyPath string) map[string]string {
 	out := map[string]string{}
 	if n == nil {
@@ -109,10 +132,12 @@ func (b *manifestBuilder) readStringMap(n *node, keyPath string) map[string]stri
 }
 
 // resolvePath returns the path in n as an absolute one, relative to m.Dir. If n is nil, it returns m.Dir.
-func (b *manifestBuilder) resolvePath(m *Manifest, n *node) string {
+func (b *manifestBuilder) resolvePath(m *Manifest, n *node) string { return b.resolvePathIn(m.Dir, n) }
+
+func (b *manifestBuilder) resolvePathIn(dir string, n *node) string {
 	path := b.stringOr(n, ".")
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
 	}
-	return filepath.Join(m.Dir, path)
+	return filepath.Join(dir, path)
 }

@@ -49,8 +49,7 @@ func (v Variables) expandTree(n *node, keyPath string) []Problem {
 				File: n.file,
 				Line: n.line,
 				Key:  keyPath,
-				Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file: set it in the shell, "+
-					"or name its file with --env-file, as in --env-file .env", name),
+				Text: describeUndefined(name),
 			})
 		}
 		if usedVariable {
@@ -68,6 +67,14 @@ func (v Variables) expandTree(n *node, keyPath string) []Problem {
 		}
 	}
 	return problems
+}
+
+func describeUndefined(name string) string {
+	if name == "PORT" {
+		return "${PORT} is replaced while the manifest is read, before the program has a port: write {port}"
+	}
+	return fmt.Sprintf("${%s} is set neither in the environment nor in an env file: set it in the shell, "+
+		"or name its file with --env-file, as in --env-file .env", name)
 }
 
 // expandString replaces each ${NAME} in text. usedVariable reports whether text had any such reference.

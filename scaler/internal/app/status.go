@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -39,9 +38,10 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 		byFunction := map[string][]string{}
 		for name, f := range workloads.Functions {
 			byFunction[name] = slices.Concat(f.Warnings, a.controller.PortFailures(f))
-		}
-		if a.ReplicasAreLocal {
-			a.addSupervisorWarnings(ctx, workloads, byFunction)
+			// Unlike the warnings of other drivers, each of the local supervisor's means that a function cannot start.
+			if a.ReplicasAreLocal {
+				byFunction[name] = append(byFunction[name], f.DriverWarnings...)
+			}
 		}
 		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
 		status.Notes = a.statusNotes(ctx)
@@ -49,24 +49,6 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 		status.ServiceProblems = a.serviceProblems()
 	}
 	return &wire.ExplainResponse{Status: status}, nil
-}
-
-// addSupervisorWarnings adds the local supervisor's warnings about functions and helper processes. Unlike those of
-// other drivers, each means that a setting is not applied.
-func (a *App) addSupervisorWarnings(ctx context.Context, workloads *workload.Snapshot, byName map[string][]string) {
-	for name, f := range workloads.Functions {
-		byName[name] = append(byName[name], f.DriverWarnings...)
-	}
-	runner, ok := a.Orchestrator.(orchestrator.HelperRunner)
-	if !ok {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
-	defer cancel()
-	warnings, _ := runner.HelperWarnings(ctx) // they only add to another response
-	for name, warning := range warnings {
-		byName[name] = append(byName[name], warning)
-	}
 }
 
 // listConfigWarnings lists the warnings in order of name, and only counts those beyond maxWarningBytes.

@@ -35,9 +35,8 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	for _, p := range m.Warnings {
 		log.Warn("manifest warning", "where", p.String())
 	}
-	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
 	for _, p := range m.Broken {
-		log.Warn("invalid function or job setting; the others are unaffected", "where", p.String())
+		log.Warn("invalid setting of one program; the others are unaffected", "where", p.String())
 	}
 	ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/detect"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
@@ -63,37 +64,75 @@ func (o *options) loadApplication(dir string, args []string) (*application, erro
 	if len(args) > 0 && len(o.manifestFiles) > 0 {
 		return nil, program.UsageErrorf("give a manifest or a command, not both")
 	}
-	if o.usesManifest(dir, args) {
-		if o.saveManifest {
-			return nil, program.UsageErrorf("--save writes a new manifest, but one is already in use")
-		}
-		m, err := local.ReadManifest(o.manifestFiles, o.envFiles, o.environ)
-		if err != nil {
-			return nil, err
-		}
-		a := &application{manifest: m, commandOrigins: map[string]commandOrigin{}, namesAreExplicit: true}
-		a.definitionFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.manifestFiles), o.envFiles)...)
-		for _, f := range m.Functions {
-			a.commandOrigins[f.Name] = commandOrigin{formatCommand(f.Command), filepath.Base(a.definitionFiles[0])}
-		}
-		return a, o.applyNameFlag(a)
+	if len(o.manifestFiles) > 1 && slices.ContainsFunc(o.manifestFiles, manifest.IsProcfile) {
+		return nil, program.UsageErrorf("a Procfile cannot be merged with other files: give -f only once")
 	}
-	a, err := detectApplication(o.functionName, dir, args, o.environ)
+	var a *application
+	var err error
+	if o.usesManifest(dir, args) {
+		a, err = o.readApplication(dir)
+	} else {
+		a, err = o.detectApplication(dir, args)
+	}
+	if err != nil {
+		return nil, err
+	}
+	a.manifest.Warnings = append(a.manifest.Warnings, a.manifest.ShadowWarnings(o.environ)...)
+	return a, nil
+}
+
+// readApplication reads the application from its manifests.
+func (o *options) readApplication(dir string) (*application, error) {
+	if o.saveManifest {
+		return nil, program.UsageErrorf("--save writes a new manifest, but one is already in use")
+	}
+	m, err := local.ReadManifest(o.manifestFiles, o.envFiles, o.environ)
+	if err != nil {
+		return nil, err
+	}
+	a := &application{manifest: m, commandOrigins: map[string]commandOrigin{}, namesAreExplicit: true}
+	a.definitionFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.manifestFiles), o.envFiles)...)
+	for _, f := range m.Functions {
+		a.commandOrigins[f.Name] = commandOrigin{manifest.FormatCommand(f.Command), filepath.Base(a.definitionFiles[0])}
+	}
+	return a, o.applyNameFlag(a)
+}
+
+// detectApplication takes the application from args, from a Procfile, or from the other files of the project.
+func (o *options) detectApplication(dir string, args []string) (*application, error) {
+	choices := detect.Options{
+		Name: o.functionName,
+		Argv: args,
+	}
+	definitionFiles := absolutePaths(dir, local.DefaultFile, "Procfile", "Procfile.dev")
+	if o.namesProcfile() {
+		definitionFiles = absolutePaths(dir, o.manifestFiles...)
+		dir, choices.Procfile = filepath.Split(definitionFiles[0])
+	}
+	a, err := detectApplication(dir, o.environ, choices)
 	if err != nil {
 		return nil, err
 	}
 	a.namesAreExplicit = o.functionName != ""
 	if len(args) == 0 {
-		a.definitionFiles = absolutePaths(dir, local.DefaultFile, "Procfile", "Procfile.dev")
+		a.definitionFiles = definitionFiles
+	}
+	if !o.saveManifest { // a saved manifest names the file, and this run must not differ from the next
+		a.manifest.MarkEnvFilesImplicit()
 	}
 	return a, nil
+}
+
+// namesProcfile reports whether the value of -f is a Procfile.
+func (o *options) namesProcfile() bool {
+	return len(o.manifestFiles) == 1 && manifest.IsProcfile(o.manifestFiles[0])
 }
 
 // usesManifest reports whether the application is read from a manifest, and not detected.
 func (o *options) usesManifest(dir string, args []string) bool {
 	// DefaultFile is slimfaas.local.yaml, the manifest that is read if -f names none.
 	_, err := os.Stat(filepath.Join(dir, local.DefaultFile))
-	return len(args) == 0 && (len(o.manifestFiles) > 0 || !errors.Is(err, fs.ErrNotExist))
+	return len(args) == 0 && !o.namesProcfile() && (len(o.manifestFiles) > 0 || !errors.Is(err, fs.ErrNotExist))
 }
 
 func (o *options) checkNameFlag() error {
@@ -132,9 +171,9 @@ func (o *options) applyNameFlag(a *application) error {
 	return nil
 }
 
-// saveManifest writes the generated manifest to dir. It never overwrites a file.
-func saveManifest(dir string, a *application) error {
-	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+// saveManifest writes the generated manifest to the project's directory. It never overwrites a file.
+func saveManifest(a *application) error {
+	file, err := os.OpenFile(filepath.Join(a.manifest.Dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return program.UsageErrorf("%s already exists: remove it first", local.DefaultFile)
 	}

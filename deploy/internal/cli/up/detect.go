@@ -10,12 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// detectApplication generates the manifest for the project in dir. A non-empty name replaces the detected
-// function name, and a non-empty argv the detected start command. environ holds the NAME=value lines that the
-// application inherits. It fails if the executable of a start command is missing, because every start would
+// detectApplication generates the manifest for the project in dir. environ holds the NAME=value lines that the
+// application inherits. It fails if a start command is refused or its executable is missing, because every start would
 // fail.
-func detectApplication(name, dir string, argv, environ []string) (*application, error) {
-	detected, err := detect.WithName(name, dir, argv, environ)
+func detectApplication(dir string, environ []string, o detect.Options) (*application, error) {
+	detected, err := detect.WithOptions(dir, environ, o)
 	if err != nil {
 		return nil, program.UsageErrorf("%w", err)
 	}
@@ -24,8 +23,7 @@ func detectApplication(name, dir string, argv, environ []string) (*application, 
 		return nil, err
 	}
 	for _, f := range m.Functions {
-		// A function with a DebugURL is a process that the user starts, so it needs no executable.
-		if _, err := lookpath.FindExecutable(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
+		if _, err := lookpath.FindExecutable(f.Command, manifest.Expand(f.Dir, 0, 0), environ); err != nil {
 			return nil, err
 		}
 	}

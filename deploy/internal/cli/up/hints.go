@@ -54,7 +54,7 @@ func (s *session) watchHints() []string {
 	var names []string
 	for _, f := range s.app.manifest.Functions {
 		isEdited := f.DebugURL == "" && !f.SkipsWatch && !isDatabase(f)
-		if !s.watchFiles && isEdited && !detect.ReloadsItself(f.Dir, formatCommand(f.Command)) {
+		if !s.watchFiles && isEdited && !detect.ReloadsItself(manifest.Expand(f.Dir, 0, 0), formatCommand(f.Command)) {
 			names = append(names, s.assignedName(f.Name))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/detect"
 )
 
 // NewInit returns the command that writes a manifest for the working directory without running it.
@@ -24,11 +25,9 @@ func NewInit(environ []string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("getting the working directory: %w", err)
 			}
-			// The empty name keeps the detected function name. args, if any, replace the detected start
-			// command.
-			app, err := detectApplication("", dir, args, environ)
+			app, err := detectApplication(dir, environ, detect.Options{Argv: args})
 			if err == nil {
-				err = saveManifest(dir, app)
+				err = saveManifest(app)
 			}
 			if err == nil {
 				printWarnings(c, app.manifest)

@@ -59,8 +59,7 @@ func describeIdleTimeout(seconds int) string {
 	return "after " + typed.FormatDuration(time.Duration(seconds)*time.Second) + " without calls"
 }
 
-// formatCommand returns a command for display. Of `sh -c SCRIPT`, which is how a shell command line is run,
-// it returns only the script.
+// formatCommand returns a command as text in which to look for patterns. Of `sh -c SCRIPT`, it returns the script.
 func formatCommand(argv []string) string {
 	if len(argv) == 3 && argv[0] == "sh" && argv[1] == "-c" {
 		return argv[2]
@@ -68,9 +67,8 @@ func formatCommand(argv []string) string {
 	return strings.Join(argv, " ")
 }
 
-// abbreviateCommand shortens a command to one line of at most 80 characters.
+// abbreviateCommand shortens a line from manifest.FormatCommand to at most 80 characters.
 func abbreviateCommand(command string) string {
-	command = strings.Join(strings.Fields(command), " ")
 	if runes := []rune(command); len(runes) > 80 {
 		return string(runes[:79]) + "…"
 	}

@@ -181,7 +181,7 @@ func (s *Scope) readDeclarations(dir string) manifest.Parts {
 		return manifest.DeclaredParts(text)
 	}
 	if isFile("Procfile") || isFile("Procfile.dev") {
-		if detected, err := detect.WithName("", dir, nil, s.environ); err == nil {
+		if detected, err := detect.Detect(dir, nil, s.environ); err == nil {
 			parts := manifest.DeclaredParts(detected.Manifest)
 			parts.Functions = nil // their names are guessed
 			return parts

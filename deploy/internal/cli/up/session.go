@@ -157,7 +157,11 @@ func (s *session) printSummary() {
 		s.printer.printf("%s", strings.Join(s.describeFunction(f), "\n"))
 	}
 	for _, p := range s.app.manifest.Processes {
-		s.printer.printf("%s runs alongside: `%s`", p.Name, abbreviateCommand(formatCommand(p.Command)))
+		if obstacle := describeObstacle(p.Refusal, p.EnvironmentFile); obstacle != "" {
+			s.printer.printf("%s %s", p.Name, obstacle)
+		} else {
+			s.printer.printf("%s runs alongside: `%s`", p.Name, abbreviateCommand(manifest.FormatCommand(p.Command)))
+		}
 	}
 	for _, line := range s.describeRenames("process", s.joinResult.Processes) {
 		s.printer.printf("%s", line)
@@ -183,6 +187,8 @@ func (s *session) describeFunction(f manifest.Function) (lines []string) {
 	summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviateCommand(origin.command), origin.sourceFile)
 	if f.DebugURL != "" {
 		summary = name + " is at " + f.DebugURL
+	} else if obstacle := describeObstacle(f.Refusal, f.EnvironmentFile); obstacle != "" {
+		summary = name + " " + obstacle
 	} else if f.Spec.ReplicasMin == 0 {
 		summary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 	}
@@ -199,6 +205,17 @@ func (s *session) describeFunction(f manifest.Function) (lines []string) {
 		lines = append(lines, "  by host name at "+strings.Join(hosts, " and "))
 	}
 	return lines
+}
+
+// describeObstacle says in short why a program cannot start, or returns "". A warning has given the details.
+func describeObstacle(refusal, envFile string) string {
+	switch {
+	case refusal != "":
+		return "cannot start until you correct its command"
+	case manifest.UnreadableEnvFileWarning(envFile) != "":
+		return "cannot start until its environmentFile can be read"
+	}
+	return ""
 }
 
 // sizeOutputPrefix makes room for the names of all functions and processes before the lines of their output.

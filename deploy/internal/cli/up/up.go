@@ -60,7 +60,8 @@ func New(environ []string) *cobra.Command {
 		RunE:              func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()
-	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil, "manifest (default slimfaas.local.yaml, if it exists)")
+	flags.StringArrayVarP(&o.manifestFiles, "file", "f", nil,
+		"manifest or Procfile (default slimfaas.local.yaml, if it exists)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of NAME=value lines for ${NAME} in the manifest; the environment takes precedence")
 	flags.StringVar(&o.functionName, "name", "",
@@ -103,14 +104,18 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return app, o.applyPortFlag(app.manifest)
 	}
 	if o.saveManifest {
-		if err := saveManifest(dir, app); err != nil {
+		if err := saveManifest(app); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
 		if o.detach { // the background process reads that file, and no longer the Procfile
 			printWarnings(c, app.manifest)
 		}
-		o.saveManifest = false // a reload reads that file
+		// A reload, and the background process, read that file.
+		o.saveManifest = false
+		if o.namesProcfile() {
+			o.manifestFiles = []string{filepath.Join(app.manifest.Dir, local.DefaultFile)}
+		}
 	}
 	// The registry is a directory that records this user's running sessions, so that `slimfaas down` finds
 	// them.
@@ -153,7 +158,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 }
 
 func printWarnings(c *cobra.Command, m *manifest.Manifest) {
-	// Broken lists invalid settings of single functions and jobs, which do not keep the others from running.
+	// Broken lists the errors of single programs, which do not keep the others from running.
 	for _, p := range append(m.Warnings, m.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}

@@ -16,7 +16,7 @@ func TestSavedManifestReproducesDetectedApplication(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := saveManifest(dir, detectedApp); err != nil {
+		if err := saveManifest(detectedApp); err != nil {
 			t.Fatal(err)
 		}
 		reloadedApp, err := (&options{environ: os.Environ()}).loadApplication(dir, nil)
@@ -29,7 +29,7 @@ func TestSavedManifestReproducesDetectedApplication(t *testing.T) {
 			t.Errorf("--name %q: %s ran %q, and now %s runs %q", name, detected.Name, detected.Command, loaded.Name,
 				loaded.Command)
 		}
-		if saveManifest(dir, detectedApp) == nil {
+		if saveManifest(detectedApp) == nil {
 			t.Error("an existing manifest was overwritten")
 		}
 	}

@@ -45,7 +45,8 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		// restarted.
 		if name := s.assignedName(f.Name); f.DebugURL == "" && !f.SkipsWatch {
 			target := watchTarget{name: name, restartRequest: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
-			byDir[f.Dir] = append(byDir[f.Dir], target)
+			dir := manifest.Expand(f.Dir, 0, 0)
+			byDir[dir] = append(byDir[dir], target)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
@@ -107,10 +108,14 @@ func (s *session) listPIDs(ctx context.Context) (pids []int) {
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 })
 }
 
-// isAsleep reports whether t is a function that is scaled to zero. One that waits to restart after a crash is not.
-func (s *session) isAsleep(ctx context.Context, t watchTarget) bool {
+// isAtRest reports whether t is a function that is scaled to zero, or a process that is done. One that waits to restart
+// after a crash is neither.
+func (s *session) isAtRest(ctx context.Context, t watchTarget) bool {
 	status, _ := s.client.Status(ctx) // the restart will report the error
-	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
+	isDone := slices.ContainsFunc(status.Components, func(c wire.LocalComponent) bool {
+		return c.Name == processPrefix+t.restartRequest.Process && !c.Alive && c.Failure == ""
+	})
+	return isDone || slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
 		return w.Name == t.restartRequest.Function && w.Wanted == 0
 	})
 }
@@ -125,7 +130,7 @@ func (s *session) restartOnChange(ctx context.Context, o filewatch.Options, targ
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
 			path, affected := s.findRelevantChange(t, o.Dir, paths)
-			if !affected || s.isAsleep(ctx, t) {
+			if !affected || s.isAtRest(ctx, t) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
 			s.printer.printf("restarting %s: %s has changed", t.name, path)

@@ -116,7 +116,7 @@ func (s *Set) startComponent(spec process.Spec, gracePeriod time.Duration) *rest
 	spec.GracePeriod = gracePeriod
 	config := restarter.Config{
 		Name:      spec.Name,
-		BuildSpec: func() process.Spec { return spec },
+		BuildSpec: func() (process.Spec, error) { return spec, nil },
 		Policy:    manifest.RestartAlways,
 	}
 	if s.opts.DockerDriverDir == "" {

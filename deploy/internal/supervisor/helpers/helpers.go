@@ -3,6 +3,7 @@ package helpers
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -128,30 +129,42 @@ func PrefixedName(name string) string { return wire.LocalHelperPrefix + name }
 // startProcess starts a long-running process of the manifest, and restarts it according to its restart
 // policy. port is 0 if the process has none.
 func (s *Set) startProcess(proc manifest.Process, port int, projectURL func() string) *restarter.Restarter {
-	onExit := func(reason string, exitCount int, willRestart bool) {
-		// The owner tells the user which process a message is about.
-		switch owner := notice.ProcessOwner(proc.Name); {
-		case !willRestart:
-			s.opts.Starter.ProcessManager.ReportToUser(owner, fmt.Sprintf("exited (%s)", reason))
-		case exitCount < restarter.MaxReportedExits:
-			s.opts.Starter.ProcessManager.ReportToUser(owner, fmt.Sprintf("exited (%s); restarting it", reason))
-		case exitCount == restarter.MaxReportedExits:
-			s.opts.Starter.ProcessManager.ReportToUser(owner,
-				fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
-		}
+	policy := proc.Restart
+	if proc.Refusal != "" { // only an edit of the manifest can help
+		policy = manifest.RestartNever
 	}
 	return s.opts.Starter.Start(restarter.Config{
 		Name:      PrefixedName(proc.Name),
-		BuildSpec: func() process.Spec { return s.processSpec(proc, port, cmp.Or(projectURL(), s.opts.URL)) },
-		Policy:    proc.Restart,
-		OnExit:    onExit,
+		BuildSpec: func() (process.Spec, error) { return s.processSpec(proc, port, cmp.Or(projectURL(), s.opts.URL)) },
+		Policy:    policy,
+		OnExit:    func(exit restarter.Exit) { s.reportExit(proc.Name, exit) },
 		IsHelper:  true,
-		EnvFile:   proc.EnvironmentFile,
 	})
 }
 
-// processSpec describes the next start of a process. It reads the env file again.
-func (s *Set) processSpec(proc manifest.Process, port int, url string) process.Spec {
+// reportExit tells the user about the first few of a process's exits in quick succession, and about its last.
+func (s *Set) reportExit(name string, exit restarter.Exit) {
+	var text string
+	switch {
+	case !exit.WillRestart && exit.IsClean:
+		text = "is done (%s), and is not started again"
+	case !exit.WillRestart:
+		text = "exited (%s)"
+	case exit.Count < restarter.MaxReportedExits:
+		text = "exited (%s); restarting it"
+	case exit.Count == restarter.MaxReportedExits:
+		text = "keeps exiting (%s); it is restarted every second without further notice"
+	default:
+		return
+	}
+	s.opts.Starter.ProcessManager.ReportToUser(notice.ProcessOwner(name), fmt.Sprintf(text, exit.Reason))
+}
+
+// processSpec describes the next start of a process, or says why there must be none. It reads the env file again.
+func (s *Set) processSpec(proc manifest.Process, port int, url string) (process.Spec, error) {
+	if proc.Refusal != "" {
+		return process.Spec{}, errors.New(proc.Refusal)
+	}
 	// Several projects can add their processes to one running supervisor. proc.Inherits is then the
 	// environment of the `slimfaas up` command that added this one. Otherwise it is nil.
 	inherited := proc.Inherits
@@ -163,7 +176,10 @@ func (s *Set) processSpec(proc manifest.Process, port int, url string) process.S
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
-	manifestEnv, warnings := proc.LoadEnvironment(process.EnvList(env))
+	manifestEnv, warnings, err := proc.LoadEnvironment(process.EnvList(env))
+	if err != nil {
+		return process.Spec{}, err
+	}
 	s.opts.Starter.ProcessManager.ReportNewWarnings(notice.ProcessOwner(proc.Name), warnings)
 	// Expand substitutes {port} and {replica}. A process has a single instance, so its replica index is 0.
 	for name, value := range manifestEnv {
@@ -185,8 +201,9 @@ func (s *Set) processSpec(proc manifest.Process, port int, url string) process.S
 		OpenStdin:            true,
 		OutputTailBytes:      process.ExplainedOutputBytes,
 		Ports:                []int{port},
+		ExpectedPort:         port,
 		RestartsAfterSuccess: proc.Restart == manifest.RestartAlways,
-	}
+	}, nil
 }
 
 // Restart restarts the named process. With evenIfExited, it also starts one whose policy forbids a restart.

@@ -257,7 +257,7 @@ const defaultGracePeriod = 10 * time.Second
 
 // runAttempt runs one process until it exits. detail describes a failure, output is the end of what the
 // process printed, and stopped reports that it was stopped rather than exiting by itself. If no process ran,
-// exitCode is 127 (it could not start, as in a shell) or 128 (the run was already stopped).
+// exitCode is 126 or 127 (it could not start, as in a shell) or 128 (the run was already stopped).
 func (r *Runner) runAttempt(
 	j manifest.Job, rn *run, attempt int, deadlineExpired <-chan struct{},
 ) (exitCode int, detail, output string, stopped bool) {
@@ -273,11 +273,15 @@ func (r *Runner) runAttempt(
 		}
 	})
 	r.republishJob(j.Name)
+	env, err := r.buildEnv(j, rn)
+	if err != nil {
+		return exitCodeRefused, err.Error(), "", false
+	}
 	process, err := r.opts.ProcessManager.Start(process.Spec{
 		Name:            rn.name,
 		Argv:            slices.Concat(j.Command, rn.effectiveConfig.Args),
 		Dir:             j.Dir,
-		Env:             r.buildEnv(j, rn),
+		Env:             env,
 		OutputTailBytes: wire.MaxLocalRunOutputBytes,
 		Owner:           notice.JobOwner(j.Name),
 		GracePeriod:     cmp.Or(j.ShutdownTimeout, defaultGracePeriod),
@@ -305,7 +309,7 @@ func (r *Runner) runAttempt(
 
 // buildEnv returns the environment of a run. In increasing precedence, it consists of the inherited
 // variables, the manifest's, the request's, and the names of the job and the run.
-func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
+func (r *Runner) buildEnv(j manifest.Job, rn *run) ([]string, error) {
 	env := map[string]string{"PYTHONUNBUFFERED": "1"} // otherwise Python buffers its output, and the log lags behind
 	inheritedEnv := r.opts.Environ
 	// j.Inherits is the environment of the `slimfaas up` that added the job, if any.
@@ -319,7 +323,10 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	}
 	edgeURL := cmp.Or(j.ProjectURL, r.opts.URL)
 	env["SLIMFAAS_URL"] = edgeURL
-	manifestEnv, warnings := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + edgeURL}))
+	manifestEnv, warnings, err := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + edgeURL}))
+	if err != nil {
+		return nil, err
+	}
 	r.opts.ProcessManager.ReportNewWarnings(notice.JobOwner(j.Name), warnings)
 	maps.Copy(env, manifestEnv)
 	for _, variable := range rn.requestedConfig.Environments {
@@ -327,7 +334,7 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	}
 	env["SLIMFAAS_JOB_NAME"] = j.Name
 	env["SLIMFAAS_JOB_RUN_NAME"] = rn.name
-	return process.EnvList(env)
+	return process.EnvList(env), nil
 }
 
 // updateRun changes and publishes the state of a run. A dropped run is deleted once it has ended.

@@ -182,7 +182,7 @@ func TestPythonIsUnbufferedByDefault(t *testing.T) {
 		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
 	} {
 		r := New(Options{ProcessManager: processManager, ResultsDir: t.TempDir(), Environ: c.shellEnv}, nil)
-		got := r.buildEnv(manifest.Job{}, &run{requestedConfig: job.Run{Environments: c.requestEnv}})
+		got, _ := r.buildEnv(manifest.Job{}, &run{requestedConfig: job.Run{Environments: c.requestEnv}})
 		if !slices.Contains(got, c.want) {
 			t.Errorf("shell %q, manifest %v: %q, want %s", c.shellEnv, c.requestEnv, got, c.want)
 		}

@@ -9,6 +9,7 @@
 package replicas
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -368,8 +369,8 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 		AddedHost:       w.fn.AddedHost,
 		NameIsAmbiguous: slices.Contains(f.ambiguousNames, w.fn.Name),
 	}
-	if w.envFileWarning != "" {
-		out.Warnings = []string{w.envFileWarning}
+	if warning := cmp.Or(w.fn.Refusal, w.envFileWarning); warning != "" {
+		out.Warnings = []string{warning}
 	}
 	if w.refusesCalls && len(w.activeReplicas()) == 0 {
 		out.Unreachable = "its project is stopping"

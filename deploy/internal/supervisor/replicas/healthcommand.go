@@ -24,7 +24,8 @@ func (m *monitor) newCommandProbe(now time.Time, port int) func(context.Context)
 	m.health.lastCommandAt = now
 	fn := m.workload.fn
 	fn.Command = fn.HealthCommand
-	spec := m.fleet.processSpec(fn, m.replica, port)
+	// A running replica is not to fail its check because the env file has gone, so the earlier values do.
+	spec, _ := m.fleet.processSpec(fn, m.replica, port)
 	if m.listeners != nil { // the directory is named after the port in $PORT, which the process may have ignored
 		spec.Dir = manifest.Expand(fn.Dir, m.portSelector.envPort, m.replica.index)
 	}
@@ -32,6 +33,7 @@ func (m *monitor) newCommandProbe(now time.Time, port int) func(context.Context)
 	spec.Name = "health-" + spec.Name
 	spec.Owner = ""
 	spec.GracePeriod = 0
+	spec.ExpectedPort = 0
 	spec.OpenStdin = false
 	spec.NoLog = true
 	timeout := m.health.check.Timeout

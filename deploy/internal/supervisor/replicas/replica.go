@@ -3,6 +3,7 @@ package replicas
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -118,7 +119,11 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		f.opts.Log.Warn("cannot list listening sockets; assuming the function uses PORT", "fn", w.fn.Name, "err", err)
 	}
 	f.updateEnvFileWarning(w)
-	p, err := f.opts.ProcessManager.Start(f.processSpec(w.fn, r, port))
+	spec, err := f.processSpec(w.fn, r, port)
+	if err != nil {
+		return processOutcome{reason: err.Error(), cause: function.CauseCannotRun}
+	}
+	p, err := f.opts.ProcessManager.Start(spec)
 	if err != nil {
 		return processOutcome{reason: err.Error(), cause: function.CauseCannotRun}
 	}
@@ -290,8 +295,11 @@ func (f *Fleet) updateEnvFileWarning(w *workload) {
 }
 
 // processSpec returns the spec for a replica's process, with placeholders expanded and the environment
-// merged.
-func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.Spec {
+// merged. An error says why the replica must not start.
+func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) (process.Spec, error) {
+	if fn.Refusal != "" {
+		return process.Spec{}, errors.New(fn.Refusal)
+	}
 	argv := make([]string, len(fn.Command))
 	for i, word := range fn.Command {
 		argv[i] = manifest.Expand(word, port, r.index)
@@ -303,7 +311,7 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 		inheritedEnv = fn.Inherits
 	}
 	edgeURL := cmp.Or(fn.ProjectURL, f.opts.URL)
-	manifestEnv, warnings := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
+	manifestEnv, warnings, err := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
 		"PORT=" + portText, "SLIMFAAS_URL=" + edgeURL,
 	}))
 	f.opts.ProcessManager.ReportNewWarnings(notice.FunctionOwner(fn.Name), warnings)
@@ -328,8 +336,9 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 		StopSignal:           unix.SignalNum(fn.Shutdown.Signal),
 		OutputTailBytes:      process.ExplainedOutputBytes,
 		Ports:                append(namedPorts(&fn), port),
+		ExpectedPort:         cmp.Or(fn.Spec.Port, port),
 		RestartsAfterSuccess: true,
-	}
+	}, err
 }
 
 // namedPorts returns the ports of a replica that the function's configuration names, with 0 for each that is not set.

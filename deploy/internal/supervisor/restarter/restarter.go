@@ -44,19 +44,28 @@ type Starter struct {
 // in the user's manifest.
 type Config struct {
 	Name      string
-	BuildSpec func() process.Spec // called for each start
+	BuildSpec func() (process.Spec, error) // called for each start, which an error fails
 	Policy    manifest.RestartPolicy
 
 	// OnFailure is called when the process exits by itself with an error status, with its last line of
 	// output. It may be nil.
 	OnFailure func(process, exitDescription, lastLine string)
 
-	// OnExit is called when the process has exited by itself, with the number of exits in quick succession and
-	// whether it will be started again. It may be nil.
-	OnExit func(reason string, exitCount int, willRestart bool)
+	// OnExit is called when the process has exited by itself, or could not start. It may be nil.
+	OnExit func(Exit)
 
-	IsHelper bool   // it is one of the user's processes
-	EnvFile  string // of a helper; empty if it has none
+	IsHelper bool // it is one of the user's processes
+}
+
+// Exit describes how one run of a process has ended.
+type Exit struct {
+	Reason      string
+	Count       int  // the number of exits in quick succession
+	WillRestart bool // whether it is started again
+	// IsClean is set if it has exited with status 0, and nothing that it had started was stopped with it.
+	IsClean bool
+
+	failed bool // it could not start, or did not exit with status 0
 }
 
 // Restarter keeps one process running.
@@ -68,10 +77,9 @@ type Restarter struct {
 	drainRequested   notify.Signal
 
 	// A helper's failure, the reason for its last crash, is published until it has run for recoveryUptime. Only run
-	// uses these three.
+	// uses these two.
 	failure        string
 	recoveryUptime time.Duration
-	warning        string // why Config.EnvFile could not be read at the last start
 
 	running atomic.Pointer[process.Process] // nil between two runs
 
@@ -122,25 +130,31 @@ func (r *Restarter) run() {
 	delay, exitCount := minRestartDelay, 0
 	for {
 		startedAt := time.Now()
-		reason, failed, stopped := r.runOnce(exitCount)
+		exit, stopped := r.runOnce(exitCount)
 		if stopped || time.Since(startedAt) > backoffResetUptime {
 			delay = minRestartDelay
 			exitCount = 0
 		}
 		if !stopped {
 			exitCount++
-			willRestart := r.config.Policy == manifest.RestartAlways || (r.config.Policy == manifest.RestartOnFailure && failed)
-			r.starter.Log.Warn("process exited", "process", r.config.Name, "reason", reason, "again", willRestart)
+			exit.Count = exitCount
+			exit.WillRestart = r.config.Policy == manifest.RestartAlways ||
+				(r.config.Policy == manifest.RestartOnFailure && exit.failed)
+			r.starter.Log.Warn("process exited", "process", r.config.Name, "reason", exit.Reason, "again", exit.WillRestart)
 			r.failure = ""
-			if r.config.IsHelper && (failed || exitCount >= MaxReportedExits) {
-				r.failure = reason
+			isProblem := !exit.IsClean
+			if exit.WillRestart {
+				isProblem = exit.failed || exitCount >= MaxReportedExits
+			}
+			if r.config.IsHelper && isProblem {
+				r.failure = exit.Reason
 				r.recoveryUptime = min(max(2*time.Since(startedAt), backoffResetUptime), maxRecoveryUptime)
 			}
-			r.publish(wire.LocalComponent{Failure: r.failure, Warning: r.warning})
+			r.publish(wire.LocalComponent{Failure: r.failure})
 			if r.config.OnExit != nil {
-				r.config.OnExit(reason, exitCount, willRestart)
+				r.config.OnExit(exit)
 			}
-			if r.awaitNextStart(willRestart, delay) {
+			if r.awaitNextStart(exit.WillRestart, delay) {
 				exitCount = 0
 			}
 			delay = min(2*delay, maxRestartDelay)
@@ -179,17 +193,18 @@ func (r *Restarter) awaitNextStart(willRestart bool, delay time.Duration) bool {
 }
 
 // runOnce runs the process until it exits, or until it is stopped by Shutdown or for a restart, which sets
-// stopped. Otherwise reason describes the exit, and failed is set if the process could not start or did not
-// exit with status 0. exitCount is the number of exits in quick succession so far.
-func (r *Restarter) runOnce(exitCount int) (reason string, failed, stopped bool) {
+// stopped. exitCount is the number of exits in quick succession so far.
+func (r *Restarter) runOnce(exitCount int) (exit Exit, stopped bool) {
 	select {
 	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
 	default:
 	}
-	r.warning = manifest.UnreadableEnvFileWarning(r.config.EnvFile)
-	p, err := r.starter.ProcessManager.Start(r.config.BuildSpec())
+	p, err := r.start()
 	if err != nil {
-		return err.Error(), true, false
+		return Exit{
+			Reason: err.Error(),
+			failed: true,
+		}, false
 	}
 	r.running.Store(p)
 	defer r.running.Store(nil)
@@ -197,7 +212,7 @@ func (r *Restarter) runOnce(exitCount int) (reason string, failed, stopped bool)
 		p.Stop(r.starter.ForceStopCh)
 		r.failure = ""
 		r.publish(wire.LocalComponent{})
-		return "", false, true
+		return Exit{}, true
 	}
 	// An exit code of 128 or more means that a signal killed the process.
 	if r.config.OnFailure != nil && p.Failed() && p.ExitCode() < 128 {
@@ -205,10 +220,23 @@ func (r *Restarter) runOnce(exitCount int) (reason string, failed, stopped bool)
 		r.config.OnFailure(r.config.Name, p.ExitDescription(), lastLine)
 	}
 	keepsExiting := r.config.Policy == manifest.RestartAlways && exitCount+1 >= MaxReportedExits
-	if r.config.IsHelper && (p.Failed() || p.LeftDescendants() || keepsExiting) {
-		return p.ExplainExit(keepsExiting), p.Failed(), false
+	exit = Exit{
+		Reason:  p.ExitDescription(),
+		IsClean: !p.Failed() && !p.LeftDescendants(),
+		failed:  p.Failed(),
 	}
-	return p.ExitDescription(), p.Failed(), false
+	if r.config.IsHelper && (!exit.IsClean || keepsExiting) {
+		exit.Reason = p.ExplainExit(keepsExiting)
+	}
+	return exit, false
+}
+
+func (r *Restarter) start() (*process.Process, error) {
+	spec, err := r.config.BuildSpec()
+	if err != nil {
+		return nil, err
+	}
+	return r.starter.ProcessManager.Start(spec)
 }
 
 // awaitExit publishes that p is alive, and waits until it exits. It returns false if p is to be stopped.
@@ -218,7 +246,7 @@ func (r *Restarter) awaitExit(p *process.Process) bool {
 		recovered = time.After(r.recoveryUptime)
 	}
 	for {
-		r.publish(wire.LocalComponent{PID: p.PID, Alive: true, Failure: r.failure, Warning: r.warning})
+		r.publish(wire.LocalComponent{PID: p.PID, Alive: true, Failure: r.failure})
 		select {
 		case <-recovered:
 			r.failure = ""

@@ -1,0 +1,52 @@
+//go:build compose
+
+package allinone
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/install"
+)
+
+// The command of a function under `slimfaas up` is `docker run`, and its container does not end with the client.
+func TestLocalFunctionTakesItsContainerAlong(t *testing.T) {
+	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	startContainer(t, "bystander", "-p", "127.0.0.1:32081:8080", demoImage)
+	for name, c := range map[string]struct{ option, signal string }{
+		"the container ignores the signal": {"--sig-proxy=true", "SIGWINCH"},
+		"the signal ends only the client":  {"--sig-proxy=false", "SIGTERM"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			manifest := fmt.Sprintf(`
+functions:
+  model:
+    command: %s run --rm --name model --pull never %s -p 127.0.0.1:{port}:8080 %s
+    shutdown: {signal: %s}
+`, cmp.Or(os.Getenv("ENGINE"), "docker"), c.option, demoImage, c.signal)
+			if err := os.WriteFile(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifest), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			up := install.Machine{}.Up(t, dir)
+			for _, stop := range []func(){up.Sleep, up.CtrlC} {
+				up.Get("/hello/you", "you")
+				stop()
+				if left := docker(t, "ps", "--all", "--quiet", "--filter", "name=^model$"); left != "" {
+					t.Fatalf("containers of the stopped function = %s, want none:\n%s", left, up.Output())
+				}
+			}
+			if output := up.Output(); strings.Contains(output, "is down") || !strings.Contains(output, "was ended with") {
+				t.Errorf("output = %s\nwant no crash, and a notice about the container", output)
+			}
+			if state := containerState(t, "bystander"); state != "running" {
+				t.Errorf("state of another container = %s, want running", state)
+			}
+		})
+	}
+}
