@@ -20,7 +20,7 @@ func TestLocalFunctionTakesItsContainerAlong(t *testing.T) {
 	startContainer(t, "bystander", "-p", "127.0.0.1:32081:8080", demoImage)
 	for name, c := range map[string]struct{ option, signal string }{
 		"the container ignores the signal": {"--sig-proxy=true", "SIGWINCH"},
-		"the signal ends only the client":  {"--sig-proxy=false", "SIGTERM"},
+		"the signal is not passed on":      {"--sig-proxy=false", "SIGTERM"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -34,15 +34,15 @@ functions:
 				t.Fatal(err)
 			}
 			up := install.Machine{}.Up(t, dir)
-			for _, stop := range []func(){up.Sleep, up.CtrlC} {
-				up.Get("/hello/you", "you")
-				stop()
-				if left := docker(t, "ps", "--all", "--quiet", "--filter", "name=^model$"); left != "" {
-					t.Fatalf("containers of the stopped function = %s, want none:\n%s", left, up.Output())
-				}
+			up.Get("/hello/you", "you")
+			up.Sleep()
+			up.Get("/hello/you", "you")
+			up.CtrlC()
+			if left := docker(t, "ps", "--all", "--quiet", "--filter", "name=^model$"); left != "" {
+				t.Errorf("containers of the stopped function = %s, want none:\n%s", left, up.Output())
 			}
-			if output := up.Output(); strings.Contains(output, "is down") || !strings.Contains(output, "was ended with") {
-				t.Errorf("output = %s\nwant no crash, and a notice about the container", output)
+			if output := up.Output(); strings.Contains(output, "is down") || strings.Contains(output, "SIGKILL") {
+				t.Errorf("output = %s\nwant the second start to wait for the container's stop, and no SIGKILL", output)
 			}
 			if state := containerState(t, "bystander"); state != "running" {
 				t.Errorf("state of another container = %s, want running", state)

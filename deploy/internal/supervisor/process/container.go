@@ -23,15 +23,12 @@ const (
 	containerStopTimeout = time.Minute
 	// removalTimeout limits the wait for a stopped container's name to become free.
 	removalTimeout       = 5 * time.Second
-	maxEngineOutputBytes = 1 << 20
-
-	// containerFormat makes `inspect` print a container as one line of JSON.
-	containerFormat = `{"ID":{{json .Id}},"Created":{{json .Created}},"Image":{{json .Config.Image}},` +
-		`"AutoRemove":{{json .HostConfig.AutoRemove}},"Ports":{{json .NetworkSettings.Ports}}}`
+	maxEngineOutputBytes = 16 << 20 // `inspect` prints about 10 KiB for each container
 )
 
 var (
 	containerIDPattern = regexp.MustCompile(`(?m)^[0-9a-f]{12,64}$`)
+	jsonArrayPattern   = regexp.MustCompile(`(?m)^\[`)
 	errForcedStop      = errors.New("a forced stop was requested")
 )
 
@@ -43,13 +40,16 @@ type containerClient struct {
 	env     []string
 }
 
-// container is what the engine says about a running container.
+// container is what `inspect` says about a running container.
 type container struct {
 	ID         string
 	Created    time.Time
-	Image      string
-	AutoRemove bool
-	Ports      map[string][]struct{ HostPort string } // by the container's port, such as "8080/tcp"
+	Config     struct{ Image string }
+	HostConfig struct{ AutoRemove bool }
+
+	NetworkSettings struct {
+		Ports map[string][]struct{ HostPort string } // by the container's port, such as "8080/tcp"
+	}
 }
 
 // splitRunCommand splits the command line of a `docker run` or `podman run` at `run`.
@@ -93,7 +93,7 @@ func (t *processTree) findContainerClients() (clients []containerClient) {
 // other may be the user's database.
 func selectContainer(all []container, runArgs []string, port int, startedAt time.Time) (own container, found bool) {
 	matches := slices.DeleteFunc(slices.Clone(all), func(c container) bool {
-		namesImage := slices.ContainsFunc(runArgs, func(arg string) bool { return imageName(arg) == imageName(c.Image) })
+		namesImage := slices.ContainsFunc(runArgs, func(arg string) bool { return imageName(arg) == imageName(c.Config.Image) })
 		return !c.publishes(port) || !c.Created.After(startedAt) || !namesImage
 	})
 	if len(matches) != 1 {
@@ -103,7 +103,7 @@ func selectContainer(all []container, runArgs []string, port int, startedAt time
 }
 
 func (c container) publishes(port int) bool {
-	for containerPort, bindings := range c.Ports {
+	for containerPort, bindings := range c.NetworkSettings.Ports {
 		for _, binding := range bindings {
 			if strings.HasSuffix(containerPort, "/tcp") && binding.HostPort == strconv.Itoa(port) {
 				return true
@@ -169,15 +169,15 @@ func (e engineCLI) findContainer(port int) (own container, found bool, err error
 		return container{}, false, err
 	}
 	// If a container has gone meanwhile, this fails, but still prints the others.
-	output, err = e.run(engineQueryTimeout, nil, append([]string{"inspect", "--format", containerFormat}, ids...)...)
-	var all []container
-	for line := range strings.Lines(output) {
-		var c container
-		if json.Unmarshal([]byte(line), &c) == nil { // other lines are warnings
-			all = append(all, c)
-		}
+	output, err = e.run(engineQueryTimeout, nil, append([]string{"container", "inspect"}, ids...)...)
+	if start := jsonArrayPattern.FindStringIndex(output); start != nil { // warnings may precede and follow it
+		output, err = output[start[0]:], nil
 	}
-	if len(all) == 0 {
+	var all []container
+	if err == nil {
+		err = json.NewDecoder(strings.NewReader(output)).Decode(&all)
+	}
+	if err != nil {
 		return container{}, false, err
 	}
 	own, found = selectContainer(all, e.client.runArgs, port, e.parent.StartedAt)
@@ -197,7 +197,7 @@ func (e engineCLI) stop(c container, isForced bool) error {
 		return err
 	}
 	for deadline := time.Now().Add(removalTimeout); time.Now().Before(deadline); time.Sleep(maxPollInterval) {
-		if !isAlive(e.client.info.pid, e.client.info.startTicks) && (!c.AutoRemove || !e.isListed(c, "--all")) {
+		if !isAlive(e.client.info.pid, e.client.info.startTicks) && (!c.HostConfig.AutoRemove || !e.isListed(c, "--all")) {
 			break
 		}
 	}

@@ -32,8 +32,8 @@ func TestSplitRunCommand(t *testing.T) {
 func TestOnlyTheReplicasOwnContainerIsSelected(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Date(2027, 1, 8, 12, 0, 0, 500_000_000, time.UTC)
-	const own = `{"ID":"own","Created":"2027-01-08T13:00:00.6+01:00","Image":"docker.io/library/app:latest",` +
-		`"Ports":{"80/tcp":[{"HostPort":"5000"}],"81/tcp":null}}`
+	const own = `{"Id":"own","Created":"2027-01-08T13:00:00.6+01:00","Config":{"Image":"docker.io/library/app:latest"},` +
+		`"NetworkSettings":{"Ports":{"80/tcp":[{"HostPort":"5000"}],"81/tcp":null}}}`
 	other := func(from, to string) string { return strings.NewReplacer(`"own"`, `"other"`, from, to).Replace(own) }
 	for _, c := range []struct{ name, containers, want string }{
 		{"its own", own, "own"},
