@@ -95,7 +95,7 @@ func WithOptions(dir string, environ []string, o Options) (Application, error) {
 			return Application{}, err
 		}
 	}
-	if plan.webCommand == nil && len(plan.warnings) > 0 { // one of these lines may be meant as `web`
+	if plan.webCommand == nil && len(plan.warnings) > 0 { // the other Procfile may have a server
 		return Application{}, errors.Join(manifest.InvalidError(plan.warnings), pr.notFoundError())
 	}
 	if plan.webCommand == nil {

@@ -43,7 +43,9 @@ func (pr project) readProcfile(name string) (plan appPlan, err error) {
 		return plan, fmt.Errorf("%s is missing or not a regular file", filepath.Join(pr.dir, name))
 	}
 	refusals := pr.addProcfileLines(&plan, name)
-	if plan.webCommand == nil && len(plan.processes) > 0 {
+	// An ignored line may be meant as `web`.
+	hasIgnoredLine := slices.ContainsFunc(plan.warnings, func(p manifest.Problem) bool { return p.Line > 0 })
+	if plan.webCommand == nil && (len(plan.processes) > 0 || hasIgnoredLine) {
 		refusals = append(refusals, manifest.Problem{
 			File: name,
 			Text: pr.describeMissingWeb(plan.processes),
@@ -134,8 +136,11 @@ func (pr project) describeMissingWeb(processes []procfileEntry) string {
 	if server, err := pr.detectServer(); err == nil && server != nil && len(server.environment) == 0 {
 		addition = "web: " + server.displayCommand()
 	}
-	return "name your server's line `web`, because that line gets the calls. This file has only " +
-		joinTruncated(names) + ". If none of them is the server, add `" + addition + "`"
+	advice := "name your server's line `web`, because that line gets the calls. "
+	if len(names) > 0 {
+		advice += "This file has only " + joinTruncated(names) + ". "
+	}
+	return advice + "If no line starts the server, add `" + addition + "`"
 }
 
 // intendedNamePattern matches what looks like the name of an entry, even if it is invalid.

@@ -20,7 +20,7 @@ func TestProcfileLinesThatDoNotRunAreReported(t *testing.T) {
 		"---\nweb: a\n---":                             "Procfile:3: this line is ignored.* <nil>$",
 		"web: a\nweb: b":                               "Procfile:2: .* earlier `web`",
 		"web: a\nrelease: b\nrelease: c":               "Procfile:3: .* earlier `release`",
-		"web : a":                                      "Procfile:1: the line `web :` is ignored.*\nno web application",
+		"web : a":                                      "Procfile:1: the line `web :` is ignored.*\nProcfile: name your server's line",
 	} {
 		dir := t.TempDir()
 		files{"Procfile": procfile}.write(t, dir)
@@ -35,6 +35,7 @@ func TestProcfileThatWouldRunSomethingElseIsRefused(t *testing.T) {
 	t.Parallel()
 	for procfile, want := range map[string]string{
 		"api: node .\nworker: node w.js":              "Procfile: name your server's line `web`.* api, worker.* add `web: npm start`$",
+		"node server.js":                              "this line is ignored.*\nProcfile: name your",
 		"release: a\nworker: b":                       "name your server's line `web`",
 		"web : a\nworker: b":                          "the line `web :` is ignored.*\nProcfile: name your",
 		"web: a\n  --api-key secret\n\n  -v\nq: b":    "^Procfile:1: .* `web: a --api-key \\*\\*\\* -v` on one line$",

@@ -8,7 +8,7 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// This file finds the scripts in which a line break would take options away from their program. YAML keeps the break
+// This file finds the scripts that would take options away from their program. Above all, YAML keeps the line break
 // before an indented line even after `>`, and a shell then runs that line as a command of its own.
 
 var (
@@ -74,6 +74,10 @@ func checkCommandNode(n *node, argv []string, env Variables) (refusal string) {
 		return "YAML joins the lines after `>`, so a comment would hide the lines below it: " +
 			"remove the comment, or write `|` and end each continued line with a backslash"
 	}
+	if hasUnquotedNoBreakSpace(n.unexpandedText()) {
+		return "a no-break space, probably copied from a web page, would join two words: " +
+			"replace it with a normal space, or put it in quotes"
+	}
 	line, found := findStrayOption(n.text, env)
 	if !found {
 		return ""
@@ -123,6 +127,21 @@ func hasSwallowingComment(n *node) bool {
 		}
 	}
 	return false
+}
+
+func hasUnquotedNoBreakSpace(script string) (found bool) {
+	syntax.Walk(parseScript(script), func(n syntax.Node) bool {
+		if call, ok := n.(*syntax.CallExpr); ok {
+			for _, word := range call.Args {
+				found = found || slices.ContainsFunc(word.Parts, func(part syntax.WordPart) bool {
+					literal, ok := part.(*syntax.Lit)
+					return ok && strings.ContainsAny(literal.Value, "\u00a0\u2007\u202f")
+				})
+			}
+		}
+		return !found
+	})
+	return found
 }
 
 // findStrayOption returns the first line, counted from 1, with an option that no program would get. That includes the

@@ -39,6 +39,7 @@ func TestCommandThatLosesOptionsIsRefused(t *testing.T) {
 		">\nsh -c \"server\n  -v\"":                           "`sh -c \"server -v\"`",
 		`[bash, -o, pipefail, -ec, "server\n -v"]`:            "`server -v`",
 		`[env, A=1, /bin/sh, -c, "server\n -v"]`:              "`server -v`",
+		"server -a\u00a0-b":                                   "no-break space",
 		"server; -v":                                          generic,
 		"--port 80":                                           generic,
 		">\nserver\n# the model\n--model a":                   comment,
@@ -68,6 +69,7 @@ func TestCommandThatRunsAsWrittenIsAccepted(t *testing.T) {
 		">\nserver # try --verbose", ">\nserver # one\n# two", ">\n# first\n\nserver", "$(which tool) -v", "$ARCH-gcc -v",
 		`'"$ARCH-gcc" -v'`, `sh -c "$PYTHON -m http.server"`, "$SUDO server $FLAGS", `cp My\ -\ File b`,
 		`[server, "a\n-b"]`, `[sh, run.sh, -c, -v]`, `[python3, -c, "x = (1\n-1)"]`, "sh run.sh -c -v",
+		"echo '5\u00a0kg' # a\u00a0b",
 	} {
 		if m := readCommands(t, command); len(m.Broken) > 0 {
 			t.Errorf("errors of %q = %v, want none", command, m.Broken)
@@ -93,7 +95,7 @@ func FuzzCheckCommand(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, script string) {
 		argv := []string{"sh", "-c", script}
-		if refusal := CheckCommand(argv, nil); refusal != "" && !strings.Contains(script, "-") {
+		if refusal := CheckCommand(argv, nil); refusal != "" && !strings.ContainsAny(script, "-\u00a0\u2007\u202f") {
 			t.Errorf("refusal of %q, which has no option, = %q, want none", script, refusal)
 		}
 		if got := FormatCommand(argv); strings.Contains(got, "\n") {
