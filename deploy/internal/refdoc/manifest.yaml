@@ -66,7 +66,7 @@ sections:
         description: Environment variables. They take precedence over `environmentFile`.
       - name: functions.NAME.environmentFile
         type: path
-        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. It takes precedence over the environment of your shell.
+        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. If it cannot be read, the program does not start. It takes precedence over the environment of your shell.
       - name: functions.NAME.annotations
         type: mapping
         description: The function's [annotations](annotations.md), such as its idle timeout and dependencies. One that holds JSON can be written as YAML.
@@ -146,7 +146,7 @@ sections:
       - name: jobs.NAME.command
         type: string or list
         unset: required
-        description: The command to run. The arguments of a run are appended to it.
+        description: The command to run. The arguments of a run are appended to a list or one simple command, and any other script must place them with `"$@"`.
       - name: jobs.NAME.workingDirectory
         type: path
         default: "."
@@ -156,7 +156,7 @@ sections:
         description: Environment variables. They take precedence over `environmentFile`.
       - name: jobs.NAME.environmentFile
         type: path
-        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. It takes precedence over the environment of your shell.
+        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. If it cannot be read, the program does not start. It takes precedence over the environment of your shell.
       - name: jobs.NAME.annotations
         type: mapping
         description: "The job's [annotations](annotations.md#jobs), such as its visibility and schedules. `SlimFaas/Schedules` can be a cron line, or a YAML list of cron lines and schedules."
@@ -206,7 +206,7 @@ sections:
         description: Environment variables. They take precedence over `environmentFile`.
       - name: processes.NAME.environmentFile
         type: path
-        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. It takes precedence over the environment of your shell.
+        description: A file of `NAME=value` lines, such as `.env`, which is read at every start. If it cannot be read, the program does not start. It takes precedence over the environment of your shell.
       - name: processes.NAME.port
         type: "`none`, `auto` or port"
         default: none
