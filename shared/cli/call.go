@@ -73,8 +73,8 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 // unescapedPattern matches a percent escape, or else a character that a path or query cannot contain as it is.
 var unescapedPattern = regexp.MustCompile(`%[[:xdigit:]]{2}|[^\w.~!$&'()*+,;=:@/?\[\]-]`)
 
-// pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none. It escapes
-// what would break the request line or be dropped, such as a space or #, and keeps the user's own escapes.
+// pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none. It
+// escapes what would break the request line or be dropped, such as a space or #, and keeps the user's own escapes.
 func pathArg(args []string) string {
 	if len(args) < 2 {
 		return "/"

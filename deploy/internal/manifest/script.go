@@ -12,8 +12,8 @@ import (
 // before an indented line even after `>`, and a shell then runs that line as a command of its own.
 
 var (
-	// scriptFlagPattern matches the flags of a shell after which its script follows, such as -c and -lc.
-	scriptFlagPattern = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+	// shellOptionPattern matches an option of a shell, such as -lc, +e, --login or --.
+	shellOptionPattern = regexp.MustCompile(`^[-+][A-Za-z-]+$`)
 	// commentPattern matches a line with a comment, and captures the code before it.
 	commentPattern = regexp.MustCompile(`^(?:((?:` + shellWord + `|\s)*?)\s)??#.*$`)
 )
@@ -57,8 +57,8 @@ func listComments(script string) (comments []*syntax.Comment) {
 	return comments
 }
 
-// checkCommandNode returns why the command in n, whose argv is given, would not run as it is written, or "". env holds the
-// variables that it will have.
+// checkCommandNode returns why the command in n, whose argv is given, would not run as it is written, or "".
+// env holds the variables that it will have.
 func checkCommandNode(n *node, argv []string, env Variables) (refusal string) {
 	if n == nil {
 		return ""
@@ -103,12 +103,19 @@ func CheckCommand(argv []string, env Variables) (refusal string) {
 // indexOfScript returns the index of SCRIPT in a command such as `sh -e -c SCRIPT`, or -1.
 func indexOfScript(argv []string) int {
 	shell := slices.IndexFunc(argv, isShell)
-	for i := shell + 1; shell >= 0 && i < len(argv)-1; i++ {
-		if scriptFlagPattern.MatchString(argv[i]) {
-			return i + 1
-		}
-		if !strings.HasPrefix(argv[i], "-") && !strings.HasSuffix(argv[i-1], "o") { // as in `-o pipefail`
-			break
+	hasScript := false
+	for i := shell + 1; shell >= 0 && i < len(argv); i++ {
+		switch option := argv[i]; {
+		case shellOptionPattern.MatchString(option):
+			isShort := !strings.HasPrefix(option, "--")
+			hasScript = hasScript || (isShort && strings.Contains(option, "c"))
+			if isShort && strings.ContainsAny(option, "oO") { // as in `-euo pipefail`
+				i++
+			}
+		case hasScript:
+			return i
+		default:
+			return -1
 		}
 	}
 	return -1

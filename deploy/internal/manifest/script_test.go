@@ -40,6 +40,7 @@ func TestCommandThatLosesOptionsIsRefused(t *testing.T) {
 		`[bash, -o, pipefail, -ec, "server\n -v"]`:            "`server -v`",
 		`[env, A=1, /bin/sh, -c, "server\n -v"]`:              "`server -v`",
 		"server -a\u00a0-b":                                   "no-break space",
+		`[bash, -c, --, "server\n -v"]`:                       "`server -v`",
 		"server; -v":                                          generic,
 		"--port 80":                                           generic,
 		">\nserver\n# the model\n--model a":                   comment,
@@ -50,7 +51,8 @@ func TestCommandThatLosesOptionsIsRefused(t *testing.T) {
 			t.Errorf("%q has the errors %v and %d jobs, want 4 errors and no job", command, m.Broken, len(m.Jobs))
 			continue
 		}
-		for _, got := range []string{m.Functions[0].Refusal, m.Functions[2].Refusal, m.Processes[0].Refusal, m.Broken[2].Text} {
+		refusals := []string{m.Functions[0].Refusal, m.Functions[2].Refusal, m.Processes[0].Refusal, m.Broken[2].Text}
+		for _, got := range refusals {
 			if !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 				t.Errorf("refusal of %q = %q, want one with %s and no secret", command, got, want)
 			}
@@ -69,7 +71,7 @@ func TestCommandThatRunsAsWrittenIsAccepted(t *testing.T) {
 		">\nserver # try --verbose", ">\nserver # one\n# two", ">\n# first\n\nserver", "$(which tool) -v", "$ARCH-gcc -v",
 		`'"$ARCH-gcc" -v'`, `sh -c "$PYTHON -m http.server"`, "$SUDO server $FLAGS", `cp My\ -\ File b`,
 		`[server, "a\n-b"]`, `[sh, run.sh, -c, -v]`, `[python3, -c, "x = (1\n-1)"]`, "sh run.sh -c -v",
-		"echo '5\u00a0kg' # a\u00a0b",
+		"[bash, -c, --, server]", "sh -c -e server", "echo '5\u00a0kg' # a\u00a0b",
 	} {
 		if m := readCommands(t, command); len(m.Broken) > 0 {
 			t.Errorf("errors of %q = %v, want none", command, m.Broken)

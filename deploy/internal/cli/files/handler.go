@@ -79,8 +79,8 @@ func newHandler(dir string, isSPA bool) http.Handler {
 }
 
 // redirectTrailingSlash redirects a request for a directory without a final slash, or for a file with one, and reports
-// whether it did. http.FileServerFS would do so without escaping the name. The location is relative, because a proxy may
-// have removed a prefix.
+// whether it did. http.FileServerFS would do so without escaping the name. The location is relative, because a proxy
+// may have removed a prefix.
 func redirectTrailingSlash(w http.ResponseWriter, r *http.Request, name string, isDir bool) bool {
 	written := r.URL.EscapedPath()
 	if isDir == strings.HasSuffix(written, "/") || strings.Contains(strings.ToLower(written), "%2f") {

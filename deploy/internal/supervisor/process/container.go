@@ -93,7 +93,8 @@ func (t *processTree) findContainerClients() (clients []containerClient) {
 // other may be the user's database.
 func selectContainer(all []container, runArgs []string, port int, startedAt time.Time) (own container, found bool) {
 	matches := slices.DeleteFunc(slices.Clone(all), func(c container) bool {
-		namesImage := slices.ContainsFunc(runArgs, func(arg string) bool { return imageName(arg) == imageName(c.Config.Image) })
+		image := imageName(c.Config.Image)
+		namesImage := slices.ContainsFunc(runArgs, func(arg string) bool { return imageName(arg) == image })
 		return !c.publishes(port) || !c.Created.After(startedAt) || !namesImage
 	})
 	if len(matches) != 1 {
