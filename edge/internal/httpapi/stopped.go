@@ -28,6 +28,6 @@ func StoppedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 		p.Detail = f.Name() + " cannot start: it depends on " + dependency + ", which was stopped manually."
 	}
 	p.Detail += " An operator can start it with `docker start` or " +
-		info.projects.Suggester().Command("wake", stopped) + "."
+		info.suggester().Command("wake", stopped) + "."
 	return p
 }
