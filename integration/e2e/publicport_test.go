@@ -25,27 +25,36 @@ const fetcherScript = `const http = require("http");
 http.createServer((request, response) => {
   const target = request.url.split("?")[1]?.replace("SLIMFAAS_URL", process.env.SLIMFAAS_URL);
   if (!target) return response.end();
-  http.get(target, {agent: false}, (r) => r.pipe(response.writeHead(r.statusCode))).on("error", () => response.destroy());
+  const options = {agent: false, method: request.method, headers: {"Idempotency-Key": "of-the-fetcher"}};
+  http.get(target, options, (r) => r.pipe(response.writeHead(r.statusCode))).on("error", () => response.destroy());
 }).listen(process.env.PORT, "127.0.0.1");`
 
 // defaultStackManifest takes the public port, the first and last port for replicas, the URL of a probeFunction, and the
-// port of a tunnel. The server of "fetcher" is a child of its command, as under "dotnet run".
+// port of a tunnel. The server of "fetcher" is a child of its command, as under "dotnet run". The job's curl is in
+// another process group than its command.
 const defaultStackManifest = `schemaVersion: 1
 name: defaults
 cluster: {nodes: 1, entrypointPort: %[1]d}
 processPorts: {from: %[2]d, to: %[3]d}
 functions:
-  open: {debugUrl: %[4]q, annotations: {SlimFaas/Function: "true", SlimFaas/SubscribeEvents: "Private:closed"}}
+  open:
+    debugUrl: %[4]q
+    annotations:
+      {SlimFaas/Function: "true", SlimFaas/SubscribeEvents: "Private:closed", SlimFaas/SubscribeStream: "Public:orders"}
   closed: {debugUrl: %[4]q, annotations: {SlimFaas/Function: "true", SlimFaas/DefaultVisibility: Private}}
   keyed: {debugUrl: %[4]q, annotations: {SlimFaas/Function: "true", SlimFaas/RequireKey: "true"}}
   wiki: {debugUrl: %[4]q, annotations: {SlimFaas/Function: "true", SlimFaas/Host: wiki.example.com}}
-  fetcher: {command: node fetcher.js & wait, annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}}
+  fetcher:
+    command: node fetcher.js & wait
+    health:
+      command: curl -sSf --fail-early --noproxy "*" 127.0.0.1:$PORT 127.0.0.1:%[1]d/function/closed/
+    annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}
   untrusted:
     command: node fetcher.js
     annotations: {SlimFaas/Function: "true", SlimFaas/DefaultTrust: Untrusted}
 jobs:
   closed:
-    command: [curl, -sSf, --noproxy, "*", "http://127.0.0.1:%[1]d/function/closed/"]
+    command: timeout 60 curl -sSf --noproxy "*" http://127.0.0.1:%[1]d/function/closed/ && echo
     backoffLimit: 0
 processes:
   tunnel: {command: [socat, "TCP-LISTEN:%[5]s,fork,reuseaddr,backlog=64", "TCP:127.0.0.1:%[1]d"]}
@@ -262,6 +271,13 @@ func (s defaultStack) checkOwnPrograms(t *testing.T) {
 		if status, body := sendAsVisitor(t, http.MethodGet, s.publicAddr, "/function/"+target); status != want {
 			t.Errorf("the call of %s got %d %s, want %d", target, status, body, want)
 		}
+	}
+	publish := func(base string) string {
+		status, body := sendAsVisitor(t, http.MethodPost, s.publicAddr, "/function/fetcher/?"+base+"/publish-stream/orders")
+		return fmt.Sprint(status, " ", body)
+	}
+	if first, again := publish("SLIMFAAS_URL"), publish(public); !strings.HasPrefix(first, "202") || again != first {
+		t.Errorf("a message and its repetition on the public port got %s and %s, want the same ID", first, again)
 	}
 	for _, commandLine := range []string{"call closed /", "run closed --wait"} {
 		if output, err := s.runCommand(t, strings.Fields(commandLine)...); !strings.Contains(output, echoMarker) {

@@ -94,6 +94,8 @@ type Spec struct {
 	// Owner names the function, process or job in notices, the warnings shown to the user. It is empty for
 	// SlimFaas' own programs.
 	Owner notice.Owner
+	// Checks is the function whose health the command checks. Such a command has no Owner.
+	Checks notice.Owner
 	// StopSignal asks the process and its descendants to exit. Zero means SIGTERM.
 	StopSignal syscall.Signal
 	// GracePeriod is the time between StopSignal and SIGKILL, for the process and all of its descendants.
@@ -135,7 +137,7 @@ type Process struct {
 	outputDone chan struct{} // closed when all of its output has been read
 	outputTail tailBuffer
 
-	owner         notice.Owner
+	owner, checks notice.Owner
 	declaredPorts []int // Spec.Ports
 	detectedPort  atomic.Int32
 
@@ -321,6 +323,7 @@ func (m *Manager) forkOne(r startRequest) (*Process, error) {
 		manager:       m,
 		mark:          r.mark,
 		owner:         r.spec.Owner,
+		checks:        r.spec.Checks,
 		declaredPorts: r.spec.Ports,
 		exited:        make(chan struct{}),
 		done:          make(chan struct{}),

@@ -31,6 +31,7 @@ func (m *monitor) newCommandProbe(now time.Time, port int) func(context.Context)
 	}
 	// The process belongs to no function, so that it is not reported to the user when it is killed.
 	spec.Name = "health-" + spec.Name
+	spec.Checks = spec.Owner
 	spec.Owner = ""
 	spec.GracePeriod = 0
 	spec.ExpectedPort = 0
