@@ -332,6 +332,7 @@ sections:
           Sends every request for these host names to the function, with its path and `Host` unchanged. An exact name takes
           precedence over a wildcard, and a longer wildcard over a shorter one. An entry with a path, such as
           `shop.example.com/api`, claims only that prefix, so that several functions of one namespace can share a host.
+          External callers then [get 404 at `/function/NAME/`](../concepts/access-control.md#functions-with-an-address-of-their-own).
           `slimfaas up` adds `NAME.localhost`.
       - name: SlimFaas/PreserveHost
         type: boolean

@@ -128,7 +128,7 @@ sections:
       200: {text: One page of calls., json: "[]CallSummary", headers: [SlimFaas-Retention]}
     problems: [bad-request, unavailable]
     example: |
-      curl 'http://127.0.0.1:30021/async-calls?function=shop&state=Waiting'
+      curl 'http://127.0.0.1:30031/async-calls?function=shop&state=Waiting'
   - route: DELETE /async-calls
     id: cancelCalls
     summary: Cancel many calls
@@ -148,7 +148,7 @@ sections:
       200: {text: The calls are due., json: RetryResult}
     problems: [bad-request, conflict, unavailable, outcome-unknown]
     example: |
-      curl -X POST 'http://127.0.0.1:30021/async-calls/retry?function=shop'
+      curl -X POST 'http://127.0.0.1:30031/async-calls/retry?function=shop'
   - route: GET /dead-letters
     id: countDeadLetters
     summary: Count dead letters
@@ -165,7 +165,7 @@ sections:
       200: {text: One page of dead letters., json: "[]CallSummary"}
     problems: [bad-request, unavailable]
     example: |
-      curl http://127.0.0.1:30021/dead-letters/shop
+      curl http://127.0.0.1:30031/dead-letters/shop
   - route: DELETE /dead-letters/{function}
     id: purgeDeadLetters
     summary: Delete dead letters
@@ -185,7 +185,7 @@ sections:
       200: {text: The calls are queued again., json: RedriveResult}
     problems: [bad-request, unavailable, outcome-unknown]
     example: |
-      curl -X POST http://127.0.0.1:30021/dead-letters/shop/redrive
+      curl -X POST http://127.0.0.1:30031/dead-letters/shop/redrive
 
 - name: Events
   text: An event goes to every ready replica of every function that subscribes to it with `SlimFaas/SubscribeEvents`.
@@ -243,7 +243,7 @@ sections:
       200: {text: The run's state., json: JobRun}
     problems: [bad-request, not-found, caller-limit, unavailable]
     example: |
-      curl "http://127.0.0.1:30021/job/report/$id?wait=30s"
+      curl "http://127.0.0.1:30031/job/report/$id?wait=30s"
   - route: DELETE /job/{job}/{runId}
     id: deleteJobRun
     summary: Cancel a job run
