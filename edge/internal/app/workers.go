@@ -94,11 +94,11 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		},
 	}
 	poolOptions := upstream.Options{
-		MaxIdlePerAddress:   512,
-		IdleTimeout:         serve.IdleTimeout / 2,
-		MaxHeaderBytes:      maxPeerHeaderBytes,
-		ReuseAfterRejection: true,
-		OnDial:              socket.WatchPeer,
+		MaxIdlePerAddress:    512,
+		IdleTimeout:          serve.IdleTimeout / 2,
+		MaxHeaderBytes:       maxPeerHeaderBytes,
+		DiscardsUnreadBodies: true,
+		OnDial:               socket.WatchPeer,
 	}
 	if a.files.tls != nil {
 		serverOptions.TLS = a.files.tls.Server(tlsconf.Names("edge"))

@@ -67,6 +67,7 @@ type ResponseInfo struct {
 	// CanReuseReplicaConn and CanReuseCallerConn report, once the response is complete, whether each connection
 	// can carry another request.
 	CanReuseReplicaConn, CanReuseCallerConn bool
+	ServerKeepsBody                         bool // see upstream.KeepsUnreadBody
 }
 
 // translatedHeader is the header of a response with a length, together with all inputs of its translation. The
@@ -180,7 +181,11 @@ func (s *CallCodec) BeginResponse(received []byte, now time.Time) (headerSize in
 	}
 	upstream.ScanHeader(received).Restore(resp.Header)
 	s.kind = x.classifyResponse(resp)
-	s.Response = ResponseInfo{Status: resp.StatusCode, CanReuseReplicaConn: !resp.Close}
+	s.Response = ResponseInfo{
+		Status:              resp.StatusCode,
+		CanReuseReplicaConn: !resp.Close,
+		ServerKeepsBody:     upstream.KeepsUnreadBody(resp.Header),
+	}
 	s.remainingBytes = resp.ContentLength
 	s.chunks = upstream.ChunkDecoder{}
 	last.received = last.received[:0]

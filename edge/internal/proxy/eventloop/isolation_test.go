@@ -2,6 +2,7 @@ package eventloop_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -38,12 +39,14 @@ type habit struct {
 	status       int
 	rest         string // of the response, after the status line
 	surplus      string
+	bodyBytes    int // of the request, if the habit needs a certain size
 	isTruncated  bool
 	keepsConn    bool
 }
 
 // A marker has eight bytes.
 const (
+	pythonServer  = "Server: BaseHTTP/0.6 Python/3.13.5\r\n"
 	markerHeader  = "Content-Length: 8\r\n\r\n"
 	markerBody    = markerHeader + "@"
 	chunkedMarker = "Transfer-Encoding: chunked\r\n\r\n8\r\n@\r\n0\r\n\r\n"
@@ -57,6 +60,7 @@ var habits = []habit{
 	{name: "rejected GET", method: "GET", status: 401, rest: markerBody, keepsConn: true},
 	{name: "rejected empty POST", method: "POST", status: 401, rest: chunkedMarker, keepsConn: true},
 	{name: "accepted body", method: "POST", body: readsBody, status: 299, rest: markerBody, keepsConn: true},
+	{name: "GET from Python", method: "GET", status: 200, rest: pythonServer + markerBody, keepsConn: true},
 
 	{name: "read and rejected body", method: "POST", body: readsBody, status: 422, rest: markerBody},
 	{name: "ignored body", method: "POST", body: ignoresBody, status: 401, rest: markerBody},
@@ -64,6 +68,9 @@ var habits = []habit{
 	{name: "redirected body", method: "PUT", body: ignoresBody, status: 300, rest: chunkedMarker},
 	{name: "hand-off", method: "POST", body: ignoresBody, status: 403, rest: "Trailer: X\r\n" + chunkedMarker},
 	{name: "stalled body", method: "POST", body: stopsAtBody, status: 415, rest: markerBody},
+	{name: "body ignored by Python", method: "POST", body: ignoresBody, status: 200, rest: pythonServer + markerBody},
+	{name: "large read body", method: "POST", body: readsBody, status: 200, rest: markerBody, bodyBytes: 64<<10 + 8},
+	{name: "large stalled body", method: "POST", body: stopsAtBody, status: 200, rest: markerBody, bodyBytes: 80_000},
 
 	{name: "too few bytes", method: "GET", status: 200, rest: "Content-Length: 99\r\n\r\n@", isTruncated: true},
 	{name: "too many bytes", method: "GET", status: 200, rest: markerBody, surplus: "@"},
@@ -90,8 +97,9 @@ func (c markedCall) mark(text string) string { return strings.ReplaceAll(text, "
 func drawCall(random *rand.Rand, marker string) markedCall {
 	call := markedCall{habit: habits[random.IntN(len(habits))], marker: marker}
 	if call.body != noBody {
-		call.bodyBytes = []int{8, 8, 1000, 8000, 20_000, 100_000}[random.IntN(6)]
-		call.isChunked = random.IntN(5) == 0
+		call.bodyBytes = cmp.Or(call.habit.bodyBytes, []int{8, 8, 1000, 8000, 20_000, 100_000}[random.IntN(6)])
+		// The edge learns the size of a chunked body only by sending it, which a stalled server need not wait for.
+		call.isChunked = random.IntN(5) == 0 && (call.habit.bodyBytes == 0 || call.body == readsBody)
 	}
 	return call
 }
@@ -308,7 +316,7 @@ func TestSurplusOnIdleConnectionReachesNoCaller(t *testing.T) {
 func (s *habitServer) usesOneConn(send sendFunc, h habit) bool {
 	call := markedCall{habit: h, marker: "caller-1"}
 	if h.body != noBody {
-		call.bodyBytes = len(call.marker)
+		call.bodyBytes = cmp.Or(h.bodyBytes, len(call.marker))
 	}
 	s.check(send, call)
 	firstConn := s.lastConn.Load()
@@ -316,7 +324,7 @@ func (s *habitServer) usesOneConn(send sendFunc, h habit) bool {
 	return s.lastConn.Load() == firstConn
 }
 
-func TestOnlyRejectionsAndSurplusCostTheConnection(t *testing.T) {
+func TestOnlyUnreadBodiesAndSurplusCostTheConnection(t *testing.T) {
 	t.Parallel()
 	forEachWayToReplica(t, func(t *testing.T, server *habitServer, send sendFunc) {
 		for _, h := range habits {
@@ -331,7 +339,7 @@ func TestOnlyRejectionsAndSurplusCostTheConnection(t *testing.T) {
 func TestConnectionBetweenEdgesOutlivesRejection(t *testing.T) {
 	t.Parallel()
 	server := startHabitServer(t)
-	send := sendStored(t, upstream.Options{ReuseAfterRejection: true}, server.address)
+	send := sendStored(t, upstream.Options{DiscardsUnreadBodies: true}, server.address)
 	if !server.usesOneConn(send, habit{method: "POST", body: readsBody, status: 422, rest: markerBody, keepsConn: true}) {
 		t.Error("two rejected POSTs used two connections, want one")
 	}

@@ -261,9 +261,14 @@ func (l *loop) abortTruncated(c *callerConn) {
 // endCall releases the replica, and counts and logs a call whose response has begun.
 func (l *loop) endCall(x *exchange, responseCompleted bool) {
 	response := &x.codec.Response
+	body := upstream.BodyExchange{
+		BodyBytes:       x.request.ContentLength,
+		Status:          response.Status,
+		ServerKeepsBody: response.ServerKeepsBody,
+	}
 	switch {
-	case upstream.IsRejection(x.request.ContentLength, response.Status):
-		l.Pool.PrepareCloseAfterRejection(x.replicaConn.FD, !response.CanReuseReplicaConn, l.now)
+	case body.MayLeaveBodyUnread():
+		l.Pool.PrepareClose(x.replicaConn.FD, body, !response.CanReuseReplicaConn, l.now)
 	case responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed:
 		l.connsByFD[x.replicaConn.FD] = nil
 		l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it

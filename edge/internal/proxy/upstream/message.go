@@ -37,8 +37,7 @@ func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method = h.Method
-	c.requestLength = h.ContentLength
-	c.wasRejected.Store(false) // a connection with a login outlives a rejection
+	c.noteRequest(h.ContentLength)
 	c.offeredUpgrade = h.Upgrade
 	c.trailer = h.Trailer
 	n, err := c.rawSocket.Write(b)
@@ -151,6 +150,7 @@ func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 	for {
 		n, err := body.Read(payload)
 		if n > 0 {
+			c.requestBodyBytes.Add(int64(n))
 			if _, err := c.Conn.Write(frameChunk(buffer, n)); err != nil {
 				return nil, fmt.Errorf("sending the body: %w", err)
 			}
@@ -220,9 +220,8 @@ func (c *Conn) ReadResponse(on1xx func(*http.Response)) (*http.Response, error) 
 	if err != nil && c.wasReused && !c.HasLogin() && ClosedBeforeResponse(c, err) {
 		c.pool.markUnreliable(c.address)
 	}
-	if err == nil && c.isRejection(resp) {
-		c.replicaCloses.Store(resp.Close)
-		c.wasRejected.Store(true)
+	if err == nil {
+		c.noteResponse(resp)
 	}
 	return resp, err
 }

@@ -52,9 +52,9 @@ type Options struct {
 	IdleTimeout time.Duration
 	// MaxHeaderBytes limits the size in bytes of a response header, including any 1xx responses before it.
 	MaxHeaderBytes int
-	// ReuseAfterRejection is for servers that are known to discard an unread body or to close the connection, as an
-	// edge does. See IsRejection.
-	ReuseAfterRejection bool
+	// DiscardsUnreadBodies is for servers that are known to discard an unread body or to close the connection, as an
+	// edge does. See BodyExchange.
+	DiscardsUnreadBodies bool
 	// TLS, if not nil, is used on every connection. Such a pool cannot supply RawConns.
 	TLS *tls.Config
 	// OnDial, if not nil, is called with each new HTTP/1 connection.
@@ -295,14 +295,17 @@ type Conn struct {
 	wasReused       bool        // has carried an earlier request
 	singleUse       bool        // sends "Connection: close"
 	method          string      // of the last request
-	requestLength   int64       // ContentLength of the last request
-	wasRejected     atomic.Bool // the last response was a rejection, and Close has yet to be called
-	replicaCloses   atomic.Bool // that rejection has announced the end of the connection
 	offeredUpgrade  string      // Upgrade field of the last request
 	trailer         http.Header // trailers of the last request
 	encoder         Encoder
 	parser          http1.ResponseParser
 	chunkedBody     chunkedBody // of the last chunked response; kept here to save an allocation
+
+	// These describe the last exchange. They are atomic, because Close and SendBody run on other goroutines.
+	requestBodyBytes atomic.Int64
+	responseStatus   atomic.Int32 // 0 before the response, and after Close
+	serverKeepsBody  atomic.Bool
+	replicaCloses    atomic.Bool // the response has announced the end of the connection
 }
 
 // detachedReaders holds the readers of detached connections for new ones. When many tunnels open at once, their
@@ -341,7 +344,7 @@ func (c *Conn) Release(resp *http.Response) {
 		_ = c.Close()
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
-	case c.IsReusable(resp) && !c.isRejection(resp):
+	case c.IsReusable(resp) && !c.mayLeaveBodyUnread():
 		c.wasReused = true
 		c.chunkedBody = chunkedBody{}
 		if c.reader.Size() > readBufferSize { // see growReader

@@ -93,7 +93,7 @@ func (p *Pool) ResumeAsExchange(rawConn *RawConn, contentLength int64, unsent, r
 	if err != nil {
 		return newConn(&net.TCPConn{}, p, rawConn.address) // a closed connection, so that ReadResponse fails
 	}
-	c.requestLength = contentLength
+	c.noteRequest(contentLength)
 	c.prefetched = received
 	if len(unsent) > 0 {
 		_ = c.SetWriteDeadline(time.Now().Add(DialTimeout)) // fails on a closed connection, as the write does

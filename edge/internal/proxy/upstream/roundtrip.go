@@ -249,14 +249,19 @@ type eofTracker struct {
 	io.Reader
 	upload *upload
 	sawEOF bool
+	err    error // the first error, which every later Read repeats; net/http reports a short body only once
 }
 
 func (e *eofTracker) Read(p []byte) (int, error) {
-	n, err := e.Reader.Read(p)
-	e.sawEOF = e.sawEOF || err == io.EOF // Read returns io.EOF unwrapped
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return n, e.upload.explainEOF(err)
+	if e.err != nil {
+		return 0, e.err
 	}
+	n, err := e.Reader.Read(p)
+	e.sawEOF = err == io.EOF // Read returns io.EOF unwrapped
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = e.upload.explainEOF(err)
+	}
+	e.err = err
 	return n, err
 }
 

@@ -92,7 +92,8 @@ type Exchange interface {
 	// header. The response deadline no longer applies to it.
 	Detach() (raw net.Conn, buffered []byte)
 	// Release ends the exchange after the response body has been fully read, so that its connection can be
-	// reused. It is closed instead after a rejection (IsRejection), or if it has carried NTLM or Negotiate credentials.
+	// reused. It is closed instead if the body may be unread (BodyExchange), or if it has carried NTLM or Negotiate
+	// credentials.
 	Release(resp *http.Response)
 	// Close aborts the exchange unless it has been released.
 	Close() error
