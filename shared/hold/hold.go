@@ -10,7 +10,6 @@ package hold
 
 import (
 	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -21,14 +20,10 @@ import (
 // is therefore given a fixed lifetime, so that its creation time can be derived. The names and lifetimes are
 // part of the stored format.
 const (
-	activePausePrefix = "paused/"     // followed by the function's key (see PauseSubject)
-	endedPausePrefix  = "resumed/"    // followed by the key, "/" and the pause's start in Unix milliseconds
-	keepAwakeName     = "keep-awake/" // its replica count is reused to store a timeout in seconds; see KeepAwakeOp
+	pausePrefix   = "paused/"     // followed by the function's key (see PauseSubject)
+	keepAwakeName = "keep-awake/" // its replica count is reused to store a timeout in seconds; see KeepAwakeOp
 
 	overrideLifetime = 10 * 365 * 24 * time.Hour // the longest that the queue accepts
-	// endedPauseRetention is the lifetime of the override that records an ended pause. The queue subtracts
-	// ended pauses from the age of waiting async calls, so the record must outlive every such call.
-	endedPauseRetention = 2 * 365 * 24 * time.Hour
 )
 
 // PauseSubject returns the key under which a function's pause is stored: the function's name, qualified by
@@ -42,36 +37,13 @@ func PauseSubject(function, namespace, ownNamespace string) string {
 	return function + "." + namespace
 }
 
-// Pause is a period in which a function is or was paused. Start and End are Unix milliseconds on the queue's
-// clock.
-type Pause struct {
-	Subject string // the key of the paused function, as returned by PauseSubject
-	Start   int64
-	End     int64 // 0 while the function is paused
-}
-
-// ParsePause returns the pause that an override stands for, if any. name is the name under which the override
-// is stored, and untilUnixMs is its expiry time.
-func ParsePause(name string, untilUnixMs int64) (Pause, bool) {
-	if functionKey, ok := strings.CutPrefix(name, activePausePrefix); ok {
-		return Pause{Subject: functionKey, Start: untilUnixMs - overrideLifetime.Milliseconds()}, true
-	}
-	rest, ok := strings.CutPrefix(name, endedPausePrefix)
-	if !ok {
-		return Pause{}, false
-	}
-	functionKey, startText, _ := strings.Cut(rest, "/")
-	start, err := strconv.ParseInt(startText, 10, 64)
-	return Pause{Subject: functionKey, Start: start, End: untilUnixMs - endedPauseRetention.Milliseconds()}, err == nil
-}
-
-// ActivePauses returns the pauses that have not ended, by function key.
-func ActivePauses(overrides []*wire.Override) map[string]Pause {
-	active := map[string]Pause{}
+// ActivePauses returns the set of the keys of paused functions.
+func ActivePauses(overrides []*wire.Override) map[string]bool {
+	active := map[string]bool{}
 	for _, o := range overrides {
 		// The override's Function field holds its name, which for a pause is a reserved one.
-		if p, ok := ParsePause(o.GetFunction(), o.GetUntilUnixMs()); ok && p.End == 0 {
-			active[p.Subject] = p
+		if functionKey, ok := strings.CutPrefix(o.GetFunction(), pausePrefix); ok {
+			active[functionKey] = true
 		}
 	}
 	return active
@@ -79,16 +51,12 @@ func ActivePauses(overrides []*wire.Override) map[string]Pause {
 
 // PauseOp returns the queue operation that starts a pause. functionKey is the result of PauseSubject.
 func PauseOp(functionKey string) *wire.Op {
-	return setOverrideOp(activePausePrefix+functionKey, 0, overrideLifetime)
+	return setOverrideOp(pausePrefix+functionKey, 0, overrideLifetime)
 }
 
-// ResumeOps returns the operations that end a pause, to be run in order. The first records the period, so that the
-// queue does not count it towards the maximum age of waiting calls.
-func ResumeOps(p Pause) []*wire.Op {
-	return []*wire.Op{
-		setOverrideOp(endedPausePrefix+p.Subject+"/"+strconv.FormatInt(p.Start, 10), 0, endedPauseRetention),
-		setOverrideOp(activePausePrefix+p.Subject, -1 /* delete */, 0),
-	}
+// ResumeOp returns the operation that undoes PauseOp.
+func ResumeOp(functionKey string) *wire.Op {
+	return setOverrideOp(pausePrefix+functionKey, -1 /* delete */, 0)
 }
 
 // KeepAwake is the instruction to keep every function awake.

@@ -55,9 +55,6 @@ type assigner struct {
 	lastAttemptAt       map[string]time.Time      // by function, from before its queue was created
 	leaderSince         time.Time
 	failedResponses     failedResponses
-	// pauses tracks when operators have paused functions, because that time does not count toward a call's
-	// age.
-	pauses pauseTracker
 	// uploads times out large request bodies that an edge has stopped sending in parts.
 	uploads uploadTracker
 	// syncSlots divides the concurrency limits for synchronous calls, which bypass the queue, among the
@@ -111,9 +108,6 @@ func newAssigner(
 		}
 	}
 	a.syncSlots = newSyncSlots(a.sessions)
-	for _, override := range m.Overrides() {
-		a.pauses.applyOverride(override)
-	}
 	for _, f := range m.Counters() {
 		a.hadSucceeded[f.Function] = f.Succeeded > 0
 		if atMs := m.LastAttemptUnixMs(f.Function); atMs != 0 {
@@ -144,7 +138,6 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 		case fsm.TopicSession:
 			a.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
-			a.onOverrideChanged(*c.Override, now)
 			a.overrideOrLockChangedIndex = index
 		case fsm.TopicLock:
 			// Scalers that wait for a lock need to know only when it is released, which sets its Session to
@@ -470,7 +463,7 @@ func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 		maxAttempts:        att.MaxAttempts,
 		retainResponse:     att.RetainResponse,
 		regularAttemptAtMs: att.RegularAttemptUnixMs,
-		expiresAtMs:        a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
+		expiresAtMs:        att.ExpireUnixMs,
 	}
 	if policy.spec == nil {
 		policy.spec = att.functionQueue.Spec

@@ -13,12 +13,6 @@ type callExpiry struct {
 	id   raftcmd.ID
 	// reason is the dead letter's error, if the call expires for another reason than its age.
 	reason string
-
-	// An operator can pause a function, and its calls do not age meanwhile. The remaining fields are needed
-	// to extend the expiry by that time. storedExpiryMs is the call's original expiry, and atMs includes the
-	// extension so far.
-	function                     string
-	enqueuedAtMs, storedExpiryMs int64
 }
 
 // trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
@@ -42,13 +36,7 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 		return
 	}
 	a.expiryTrackedCalls[c.ID] = struct{}{}
-	a.callExpiries.Push(callExpiry{
-		atMs:           c.ExpireUnixMs,
-		id:             c.ID,
-		function:       c.Function,
-		enqueuedAtMs:   c.EnqueuedUnixMs,
-		storedExpiryMs: c.ExpireUnixMs,
-	})
+	a.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID})
 	a.updateNextCallExpiry(now)
 }
 
@@ -66,17 +54,7 @@ func (a *assigner) compactExpiries() {
 func (a *assigner) expireCalls(now time.Time) {
 	nowMs := now.UnixMilli()
 	for a.callExpiries.Len() > 0 && a.callExpiries.Top().atMs < nowMs {
-		entry := a.callExpiries.Pop()
-		if !a.isExpiryTracked(entry.id) {
-			continue
-		}
-		switch extendedExpiryMs := a.pauses.extendExpiry(entry.function, entry.enqueuedAtMs, entry.storedExpiryMs); {
-		case extendedExpiryMs == 0: // the function is still paused; check again when the pause ends
-			a.pauses.suspendedExpiries = append(a.pauses.suspendedExpiries, entry)
-		case extendedExpiryMs >= nowMs:
-			entry.atMs = extendedExpiryMs
-			a.callExpiries.Push(entry)
-		default:
+		if entry := a.callExpiries.Pop(); a.isExpiryTracked(entry.id) {
 			a.callsToExpire = append(a.callsToExpire, entry)
 		}
 	}

@@ -139,7 +139,7 @@ func (s *scenario) scheduleCommand(random *rand.Rand, at time.Time, w *simulated
 			s.store(hold.PauseOp(w.Name))
 		})
 		s.schedule(at.Add(duration), "resume "+w.Name, func() {
-			s.store(hold.ResumeOps(hold.Pause{Subject: w.Name})[1])
+			s.store(hold.ResumeOp(w.Name))
 		})
 	case 5:
 		isForced := random.IntN(2) == 0

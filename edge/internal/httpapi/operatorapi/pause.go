@@ -66,13 +66,13 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 	// the function's name if there is none. Package hold builds and reads the scaling overrides for pausing
 	// and for keeping awake.
 	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
-	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
+	isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
 	var ops []*wire.Op
 	switch {
 	case wantsPause && !isPaused:
 		ops = append(ops, hold.PauseOp(pauseKey))
 	case !wantsPause && isPaused:
-		ops = hold.ResumeOps(activePause)
+		ops = append(ops, hold.ResumeOp(pauseKey))
 	}
 	if !o.applyOverrides(ctx, w, ops...) {
 		return
@@ -99,12 +99,11 @@ func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pa
 		o.writeUnconfirmedChange(w, err)
 		return
 	}
-	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
-	if !isPaused {
+	if !hold.ActivePauses(state.GetOverrides())[pauseKey] {
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	}
-	if o.applyOverrides(ctx, w, hold.ResumeOps(activePause)...) {
+	if o.applyOverrides(ctx, w, hold.ResumeOp(pauseKey)) {
 		o.Log.Info("operator paused or resumed a function", "fn", pauseKey, "paused", false)
 		w.WriteHeader(http.StatusNoContent)
 	}
