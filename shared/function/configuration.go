@@ -64,6 +64,8 @@ func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTim
 	if s, ok := root.section("DefaultAsync"); ok {
 		c.DefaultAsync = readRetries(s)
 		c.DefaultAsync.NoCallback = !s.boolean("WaitForCallback", true)
+		waitForCallback, _ := s.get("WaitForCallback")
+		c.DefaultAsync.AlwaysCallback = waitForCallback == true
 		c.DefaultAsync.RateLimit = readRateLimit(s)
 		s.knownFields["DeadLetterQueue"] = true // ignored: the queue's settings control dead letter retention
 		s.warnUnknownFields()

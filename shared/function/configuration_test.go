@@ -94,8 +94,13 @@ func TestConfiguration(t *testing.T) {
 				},
 			}, "from 100 to 999"},
 		{"explicit WaitForCallback", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{
-			DefaultSync:    sync{120},
-			DefaultAsync:   defaultRetries,
+			DefaultSync: sync{120},
+			DefaultAsync: function.RetryConfiguration{
+				HttpTimeout:       120,
+				TimeoutRetries:    defaultRetries.TimeoutRetries,
+				HttpStatusRetries: defaultRetries.HttpStatusRetries,
+				AlwaysCallback:    true,
+			},
 			DefaultPublish: defaultRetries,
 		}, ""},
 		{"string instead of a boolean", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{

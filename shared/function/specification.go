@@ -224,9 +224,13 @@ type RetryConfiguration struct {
 	// if the user set HttpStatusRetries. Otherwise those fields hold their defaults.
 	OwnTimeouts bool `json:"OwnTimeouts,omitempty"`
 	OwnStatuses bool `json:"OwnStatuses,omitempty"`
-	// NoCallback (extension, async calls only) makes a 202 response complete the call. Otherwise a 202 means
-	// that the result follows in a callback. Users write it as WaitForCallback: false.
+	// NoCallback (extension, async calls only) makes a 202 response complete any call. Users write it as
+	// WaitForCallback: false.
 	NoCallback bool `json:"NoCallback,omitempty"`
+	// AlwaysCallback (extension, async calls only) makes a 202 response to any call mean that the result follows in a
+	// callback. Users write it as WaitForCallback: true. Without either field, a 202 has that meaning for
+	// /async-function and for streams, as in SlimFaas for .NET.
+	AlwaysCallback bool `json:"AlwaysCallback,omitempty"`
 	// RateLimit (extension, async calls and stream messages only) limits how often attempts start.
 	RateLimit RateLimit `json:"RateLimit,omitempty"`
 }

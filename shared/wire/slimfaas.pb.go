@@ -3464,6 +3464,7 @@ type TryResult struct {
 	// unsent, with NO_ANSWER, means that the edge could not connect to the replica. The leader decides whether the
 	// attempt counts.
 	Unsent        bool `protobuf:"varint,40,opt,name=unsent,proto3" json:"unsent,omitempty"`
+	NoCallback    bool `protobuf:"varint,41,opt,name=no_callback,json=noCallback,proto3" json:"no_callback,omitempty"` // as in the call's StoredRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3557,6 +3558,13 @@ func (x *TryResult) GetRefused() bool {
 func (x *TryResult) GetUnsent() bool {
 	if x != nil {
 		return x.Unsent
+	}
+	return false
+}
+
+func (x *TryResult) GetNoCallback() bool {
+	if x != nil {
+		return x.NoCallback
 	}
 	return false
 }
@@ -11527,7 +11535,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bWithdraw\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x82\x02\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa3\x02\n" +
 	"\tTryResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x121\n" +
@@ -11537,7 +11545,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x06 \x01(\x04R\fretryAfterMs\x12\x16\n" +
 	"\x06answer\x18\a \x01(\fR\x06answer\x12\x18\n" +
 	"\arefused\x18\x1e \x01(\bR\arefused\x12\x16\n" +
-	"\x06unsent\x18( \x01(\bR\x06unsent\"X\n" +
+	"\x06unsent\x18( \x01(\bR\x06unsent\x12\x1f\n" +
+	"\vno_callback\x18) \x01(\bR\n" +
+	"noCallback\"X\n" +
 	"\tResultAck\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12%\n" +

@@ -26,14 +26,16 @@ const (
 
 // StoredRequest is the payload of an async call: what the function must receive. Only edges read it.
 type StoredRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Method        string                 `protobuf:"bytes,1,opt,name=method" json:"method,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path" json:"path,omitempty"`   // raw, as the caller sent it, with the leading slash
-	Query         string                 `protobuf:"bytes,3,opt,name=query" json:"query,omitempty"` // raw, without the question mark
-	Headers       []*Header              `protobuf:"bytes,4,rep,name=headers" json:"headers,omitempty"`
-	Body          []byte                 `protobuf:"bytes,5,opt,name=body" json:"body,omitempty"`
-	Project       string                 `protobuf:"bytes,21,opt,name=project" json:"project,omitempty"`     // the Compose project of the function that the call was accepted for, if any
-	Publisher     *Publisher             `protobuf:"bytes,20,opt,name=publisher" json:"publisher,omitempty"` // only in a stream message
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Method    string                 `protobuf:"bytes,1,opt,name=method" json:"method,omitempty"`
+	Path      string                 `protobuf:"bytes,2,opt,name=path" json:"path,omitempty"`   // raw, as the caller sent it, with the leading slash
+	Query     string                 `protobuf:"bytes,3,opt,name=query" json:"query,omitempty"` // raw, without the question mark
+	Headers   []*Header              `protobuf:"bytes,4,rep,name=headers" json:"headers,omitempty"`
+	Body      []byte                 `protobuf:"bytes,5,opt,name=body" json:"body,omitempty"`
+	Project   string                 `protobuf:"bytes,21,opt,name=project" json:"project,omitempty"`     // the Compose project of the function that the call was accepted for, if any
+	Publisher *Publisher             `protobuf:"bytes,20,opt,name=publisher" json:"publisher,omitempty"` // only in a stream message
+	// no_callback means that a 202 response completes the call. It is decided when the call is accepted.
+	NoCallback    bool `protobuf:"varint,22,opt,name=no_callback,json=noCallback" json:"no_callback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +117,13 @@ func (x *StoredRequest) GetPublisher() *Publisher {
 		return x.Publisher
 	}
 	return nil
+}
+
+func (x *StoredRequest) GetNoCallback() bool {
+	if x != nil {
+		return x.NoCallback
+	}
+	return false
 }
 
 // Publisher holds what the delivering edge must know about the origin of a stream message. A message may be delivered
@@ -372,7 +381,7 @@ var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
 	"\n" +
-	"\fstored.proto\x12\vslimfaas.v1\"\xe4\x01\n" +
+	"\fstored.proto\x12\vslimfaas.v1\"\x85\x02\n" +
 	"\rStoredRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
@@ -380,7 +389,9 @@ const file_stored_proto_rawDesc = "" +
 	"\aheaders\x18\x04 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
 	"\x04body\x18\x05 \x01(\fR\x04body\x12\x18\n" +
 	"\aproject\x18\x15 \x01(\tR\aproject\x124\n" +
-	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\"\xcd\x01\n" +
+	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\x12\x1f\n" +
+	"\vno_callback\x18\x16 \x01(\bR\n" +
+	"noCallback\"\xcd\x01\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
 	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +

@@ -151,7 +151,7 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 				panic(http.ErrAbortHandler)
 			case "/hang":
 				<-r.Context().Done()
-			case "/broken-body": // the status counts even if the body is truncated
+			case "/broken-body":
 				w.Header().Set("Content-Length", "100")
 				w.WriteHeader(http.StatusOK)
 				_ = http.NewResponseController(w).Flush()
@@ -172,7 +172,7 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 			{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""},
 			{"/302", outcomeResponded, 302, function.ExplainUnsuccessfulStatus("DefaultAsync", 302, "/elsewhere")},
 			{"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
-			{"/broken-body", outcomeResponded, 200, ""},
+			{"/broken-body", outcomeNoResponse, 0, wire.ReasonConnectionClosed},
 			{"/cut", outcomeNoResponse, 0, "the function closed the connection without a response"},
 			{"/hang", outcomeNoResponse, 0, "no response within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
 		} {

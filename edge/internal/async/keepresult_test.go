@@ -24,7 +24,7 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 			w.Header().Set("SlimFaas-Forged", "x")
 			if r.URL.RawQuery == "broken" {
 				w.Header().Set("Content-Length", "100")
-				w.WriteHeader(http.StatusOK)
+				w.WriteHeader(http.StatusNotFound) // a truncated 200 is a failed attempt, and stores nothing
 				_ = http.NewResponseController(w).Flush()
 				panic(http.ErrAbortHandler)
 			}
@@ -56,7 +56,11 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 			grant.KeepResult = c.keepResult
 			stream.sendGrant(grant)
 			r := stream.awaitResult()
-			if r.GetStatus() != 200 || (len(r.GetAnswer()) > 0) != c.keepResult {
+			wantStatus := uint32(http.StatusOK)
+			if c.query == "broken" {
+				wantStatus = http.StatusNotFound
+			}
+			if r.GetStatus() != wantStatus || (len(r.GetAnswer()) > 0) != c.keepResult {
 				t.Fatalf("%s %s: status %d, stored response of %d bytes", c.path, c.query, r.GetStatus(), len(r.GetAnswer()))
 			}
 			if c.keepResult {
@@ -64,7 +68,7 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 				if err := proto.Unmarshal(r.GetAnswer(), &stored); err != nil {
 					t.Fatal(err)
 				}
-				if stored.GetStatus() != 200 || len(stored.GetBody()) != c.wantBodySize ||
+				if stored.GetStatus() != wantStatus || len(stored.GetBody()) != c.wantBodySize ||
 					(stored.GetOmitted() == "") != c.wantBodyStored {
 					t.Errorf("%s %s: status %d, %d bytes, omitted %q", c.path, c.query, stored.GetStatus(), len(stored.GetBody()),
 						stored.GetOmitted())

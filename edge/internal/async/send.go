@@ -178,6 +178,8 @@ func (d *Deliverer) sendRequest(
 	// ANSWERED means that the function responded, with any status. Answer, below, is the response to store.
 	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, resp.Refusal)
 	result.Status = uint32(resp.Status)
+	// In the protocol of workers, 202 always announces a callback.
+	result.NoCallback = request.GetNoCallback() && !lease.Function.HasWorkers()
 	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.IsSuccess(resp.Status) {
 		result.Error = function.ExplainUnsuccessfulStatus("DefaultAsync", resp.Status, resp.Redirect)
 	}

@@ -23,7 +23,7 @@ func TestBrokenStreamedResponseIsNoSuccess(t *testing.T) {
 		"crash with a kept result": {status: 200, keepResult: true, want: outcomeNoResponse},
 		"crash after 202":          {status: 202, want: outcomeResponded},
 		"crash after 400":          {status: 400, want: outcomeResponded},
-		"open at the timeout":      {status: 200, hangs: true, want: outcomeResponded},
+		"open at the timeout":      {status: 200, hangs: true, want: outcomeNoResponse},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Simulate(t, func(t *testing.T) {

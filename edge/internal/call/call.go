@@ -259,8 +259,7 @@ func (h *Handler) handleNoReplica(
 	if policy.respondAsync &&
 		(isNotReady || errors.Is(err, replica.ErrTooManyPending) || isKeptDown(err)) {
 		// The edge has applied the preference, so the function must not see it. Otherwise the function might
-		// respond with 202, and the queue would take that as the promise of a later callback and keep the
-		// call open.
+		// respond with 202 and a location that its caller never learns.
 		r.Header.Del("Prefer")
 		w.Header().Set("Preference-Applied", "respond-async")
 		// ExpectedUnavailable marks the unavailability as normal operation, not as a failure.

@@ -23,6 +23,8 @@ import (
 // maxDiscardBytes is how much of an unneeded response body is read so that the connection can be reused.
 const maxDiscardBytes = 1 << 20
 
+var errIncompleteResponse = errors.New("the response is incomplete")
+
 // Transport sends stored requests to replicas.
 type Transport struct {
 	// Upstream provides the connections to replicas.
@@ -62,9 +64,8 @@ func (t Transport) SendEvent(
 // nil, Response.Stored holds the response with a body of up to wire.MaxResponseBody bytes, which are added to
 // that reservation.
 //
-// A handler that streams its response sends the status before it does the work. A successful response without a
-// length is therefore read to its end, and is an error if it breaks off. If it is still open at ctx's deadline, its
-// status counts, because a handler that carries on regardless would otherwise run once for each attempt.
+// A handler can send its status before it does the work. A response with a 2xx status other than 202 is therefore
+// read to its end, and is an error if it breaks off or is still open at ctx's deadline.
 //
 // Whatever its method, the request is not repeated if its connection closes, because the queue counts the attempts.
 func (t Transport) SendCall(
@@ -80,8 +81,8 @@ func (t Transport) SendCall(
 		s.body = *body
 	}
 	err = s.run(ctx)
-	if err == nil && s.streamErr != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("reading the response: %w", cmp.Or(ctx.Err(), s.streamErr))
+	if err == nil && s.bodyErr != nil {
+		err = fmt.Errorf("%w: %w", errIncompleteResponse, cmp.Or(ctx.Err(), s.bodyErr))
 	}
 	return s.response, err
 }
@@ -99,7 +100,7 @@ type sendState struct {
 	body            upstream.Body
 	responseMemory  *Reservation
 	isAsyncCall     bool
-	streamErr       error // why a streamed response has broken off
+	bodyErr         error // why the response that would complete an async call has broken off
 	successStatuses []int // statuses that mean the work is done; never followed as redirects
 	currentRequest  *outboundRequest
 	response        Response
@@ -150,18 +151,18 @@ func (s *sendState) handleResponse(resp *http.Response) {
 	s.discardBody(resp)
 }
 
-// discardBody reads what is left of a response: all of it if it streams the work of an async call.
+// discardBody reads what is left of a response: all of it if it would complete an async call.
 func (s *sendState) discardBody(resp *http.Response) {
 	claimsCompletion := resp.StatusCode >= 200 && resp.StatusCode < 300 && resp.StatusCode != http.StatusAccepted
-	if !s.isAsyncCall || !claimsCompletion || resp.ContentLength >= 0 {
+	if !s.isAsyncCall || !claimsCompletion {
 		_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
 		return
 	}
 	_, err := io.Copy(io.Discard, resp.Body)
 	// A server that closes a connection with an unread request body resets it, which discards the end of its response.
 	hasIgnoredBody := s.body.Size > 0 && resp.Close && errors.Is(err, syscall.ECONNRESET)
-	if slices.Contains(resp.TransferEncoding, "chunked") && !hasIgnoredBody { // only chunks mark the end
-		s.streamErr = err
+	if !hasIgnoredBody {
+		s.bodyErr = err
 	}
 }
 
@@ -196,13 +197,16 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	var dnsErr *net.DNSError
 	var opErr *net.OpError
 	switch {
-	// The first two cases also match DeadlineExceeded.
+	// The first three cases also match DeadlineExceeded.
 	case errors.As(err, &opErr) && opErr.Op == "dial" && opErr.Timeout():
 		return "the replica was ready but did not accept the connection in time: it gets more concurrent calls than it can " +
 			"handle (lower SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, upstream.ErrUploadTimeout):
 		return fmt.Sprintf("the function responded, but did not read the whole request body within %s "+
 			"(%s.HttpTimeout of SlimFaas/Configuration)", typed.FormatDuration(timeout), configSection)
+	case errors.Is(err, errIncompleteResponse) && errors.Is(err, context.DeadlineExceeded):
+		return fmt.Sprintf("the response began, but did not end within %s (%s.HttpTimeout of SlimFaas/Configuration)",
+			typed.FormatDuration(timeout), configSection)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)",
 			typed.FormatDuration(timeout), configSection)

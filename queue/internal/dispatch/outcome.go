@@ -43,6 +43,7 @@ type attemptResult struct {
 	isRefused    bool   // not sent, because an access rule forbids it or the payload is lost
 	isUnreadable bool   // not sent, because the payload cannot be read at the moment
 	isUnsent     bool   // the edge could not connect to the replica
+	noCallback   bool   // the call was accepted as one that a 202 response completes
 	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
 }
 
@@ -124,7 +125,7 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case p.isBusyResponse(result):
 		return p.postponeCall(nowMs, result)
-	case result.status == statusAccepted && p.expectsCallback():
+	case result.status == statusAccepted && p.expectsCallback(result):
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaitingCallback, Status: result.status}
 	case result.status == statusAccepted:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
@@ -171,8 +172,11 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 }
 
 // expectsCallback reports whether a 202 response means that the function will report the result by callback.
-// This is the case unless its configuration has "WaitForCallback": false.
-func (p retryPolicy) expectsCallback() bool {
+// This is the case unless the call was accepted without that meaning, or the function has "WaitForCallback": false.
+func (p retryPolicy) expectsCallback(result attemptResult) bool {
+	if result.noCallback {
+		return false
+	}
 	return p.spec == nil || !p.spec.Configuration.DefaultAsync.NoCallback
 }
 

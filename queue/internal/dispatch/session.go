@@ -233,6 +233,7 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 		response:   reported.GetAnswer(),
 		isRefused:  reported.GetRefused(),
 		isUnsent:   reported.GetUnsent(),
+		noCallback: reported.GetNoCallback(),
 	}
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much

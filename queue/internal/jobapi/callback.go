@@ -57,6 +57,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 		return nil, nil // a misconfigured callback must not keep the run from ending
 	}
 	attributes := s.callbackAttributes(name, target.path)
+	noCallback := !s.alwaysCallsBack(name)
 	// Calls are stored under a name that may include the function's namespace. The empty last argument makes
 	// storedNameForNewCall look the namespace up in the function table.
 	name, err = s.config.StoredName(ctx, name, "")
@@ -84,12 +85,21 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 		Path:    target.path,
 		Body:    body,
 		Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
+
+		NoCallback: noCallback,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("encode the completion callback: %w", err)
 	}
 	id := newCallID(now)
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload, Attributes: attributes}, nil
+}
+
+// alwaysCallsBack reports whether a function has declared that it reports the result of each call that it responds to
+// with 202.
+func (s *Service) alwaysCallsBack(function string) bool {
+	entry, ok := s.config.Table.Get(function)
+	return ok && entry.Spec != nil && entry.Spec.Configuration.DefaultAsync.AlwaysCallback
 }
 
 // callbackAttributes returns the attributes by which a callback's status and cancellation follow the visibility of its

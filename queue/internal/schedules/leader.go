@@ -296,6 +296,8 @@ func (l *leader) buildCall(d declared, dueAt time.Time) (*wire.CallScheduleFire,
 		Query:   query,
 		Project: record.GetProject(),
 		Headers: []*wire.Header{{Name: wire.HeaderScheduledAt, Values: []string{strconv.FormatInt(dueAt.UnixMilli(), 10)}}},
+
+		NoCallback: !d.owner.Spec.Configuration.DefaultAsync.AlwaysCallback,
 	}
 	var err error
 	fire.Payload, err = proto.Marshal(request)

@@ -150,6 +150,9 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 			r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
 	}
 	stored.Project = info.Function.Record().GetProject()
+	// The receiver of a webhook, or of a request with "Prefer: respond-async", need not know of SlimFaas.
+	isFromAsyncRoute := info.Family == route.AsyncFunction && info.AcceptedStatus == 0
+	stored.NoCallback = !isFromAsyncRoute && !info.Function.Spec().Configuration.DefaultAsync.AlwaysCallback
 	message.KeepOrderingKey(stored, r.Header)
 	return message.WithEdgePort(stored, info.Port)
 }
