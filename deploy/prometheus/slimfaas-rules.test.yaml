@@ -445,3 +445,23 @@ tests:
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
       - {alertname: SlimFaasStreamMessagesExpired, eval_time: 11m, exp_alerts: *messagesExpired}
       - {alertname: SlimFaasStreamMessagesExpired, eval_time: 12m, exp_alerts: []}
+
+  - name: a missing subscriber loses its backlog while the queue's leader changes, and messages of another stream expire
+    interval: 1m
+    input_series:
+      - {series: 'slimfaas_stream_lost_total{instance="queue-0", stream="orders"}', values: 2 2 2 stale}
+      - {series: 'slimfaas_stream_lost_total{instance="queue-1", stream="orders"}', values: _ _ _ 9x17}
+      - {series: 'slimfaas_stream_lost_total{instance="queue-1", stream="logs"}', values: 0 0 0 5x17}
+      - {series: 'slimfaas_stream_last_expired_timestamp_seconds{instance="queue-1", stream="logs", function="archive"}', values: 0 0 0 170x17}
+    alert_rule_test:
+      - {alertname: SlimFaasStreamBacklogDropped, eval_time: 2m, exp_alerts: []}
+      - alertname: SlimFaasStreamBacklogDropped
+        eval_time: 3m
+        exp_alerts: &backlogDropped
+          - exp_labels: {severity: critical, stream: orders}
+            exp_annotations:
+              summary: "A missing subscriber of stream orders has lost its unprocessed messages"
+              description: "A subscriber was missing for longer than QUEUE_ORPHAN_DEAD_AFTER, and its subscription has ended. The log of the queue's leader names the function. If it still needs these messages, deploy it and replay those that the stream retains. To see the stream, run: slimfaas streams ls orders"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
+      - {alertname: SlimFaasStreamBacklogDropped, eval_time: 11m, exp_alerts: *backlogDropped}
+      - {alertname: SlimFaasStreamBacklogDropped, eval_time: 13m, exp_alerts: []}

@@ -135,6 +135,19 @@ groups:
           description: "The function is down or too slow for the stream's retention, and these messages are lost to it. Fix the function, or raise SlimFaas/StreamMaxAge, SlimFaas/StreamMaxLength or QUEUE_STREAM_BYTES. To see its lag, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} streams ls {{ $labels.stream }}"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
 
+      # A subscription that has ended has no series of its own. Each leader reports the same count, hence no increase().
+      - alert: SlimFaasStreamBacklogDropped
+        expr: >-
+          max by (namespace, stream) (slimfaas_stream_lost_total)
+          > min by (namespace, stream) (min_over_time(slimfaas_stream_lost_total[10m]))
+          unless on (namespace, stream) (time() - (slimfaas_stream_last_expired_timestamp_seconds > 0) < 660)
+        labels:
+          severity: critical
+        annotations:
+          summary: "A missing subscriber of stream {{ $labels.stream }} has lost its unprocessed messages"
+          description: "A subscriber was missing for longer than QUEUE_ORPHAN_DEAD_AFTER, and its subscription has ended. The log of the queue's leader names the function. If it still needs these messages, deploy it and replay those that the stream retains. To see the stream, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} streams ls {{ $labels.stream }}"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
+
       - alert: SlimFaasScheduleFails
         expr: slimfaas_job_schedule_overdue_seconds > 3600
         for: 10s

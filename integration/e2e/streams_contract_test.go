@@ -86,8 +86,8 @@ func testPublishAndRead(s streamClient) {
 	s.expect(501, "POST /data/streams/orders/functions/billing/ack/"+id, "not implemented")
 
 	s.publish("/publish-stream/unnamed x")
-	s.expect(200, "GET /data/streams/unnamed/metadata", `"Visibility":"Private"`, `"MaxAgeSeconds":86400`,
-		`"MaxLength":100000`)
+	s.await(200, "GET /data/streams/unnamed/metadata", `"Visibility":"Private"`, `"MaxAgeSeconds":604800`,
+		`"MaxLength":2147483647`)
 }
 
 func testStreamDelivery(s streamClient) {

@@ -43,8 +43,8 @@ func TestStreams(t *testing.T) {
 		{Name: "joiner", Annotations: map[string]string{"SubscribeStream": "backlog,keyed"}},
 	}
 	for name, annotations := range map[string]map[string]string{
-		"billing":  {"SubscribeStream": "orders,large,credentials,Private:audit"},
-		"shipping": {"SubscribeStream": "orders", "StreamMaxAge": "2d", "StreamMaxLength": "200000"},
+		"billing":  {"SubscribeStream": "orders,large,credentials,Private:audit", "StreamMaxLength": "100000"},
+		"shipping": {"SubscribeStream": "orders", "StreamMaxAge": "14d", "StreamMaxLength": "200000"},
 		"flaky": {
 			"SubscribeStream": "delivery,failures", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[0,0]}}`,
 		},

@@ -271,35 +271,44 @@ func TestStreamSubscriptionsFollowAnnotations(t *testing.T) {
 }
 
 // TestStreamSubscriptionEndsAfterLongAbsence keeps the stack stopped for longer than QUEUE_ORPHAN_DEAD_AFTER, which
-// is not an absence of its functions. Then it removes one function, whose subscription ends after that time.
+// is not an absence of its functions. Then it removes one function, whose subscription ends after that time and its
+// stream's maximum age.
 func TestStreamSubscriptionEndsAfterLongAbsence(t *testing.T) {
 	harness.LimitedParallel(t)
 	const orphanAfter = 4 * time.Second
+	const maxAge = "2s" // of the stream "brief"
 	present := harness.NewDownSubscriber()
 	presentFunction := present.Function(t, "present", "SubscribeStream", "orders")
 	misspelled := harness.NewDownSubscriber().Function(t, "misspelled", "SubscribeStream", "orders")
+	briefFunction := harness.NewDownSubscriber().Function(t, "reader", "SubscribeStream", "brief", "StreamMaxAge", maxAge)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1,
 		Env:    []string{"QUEUE_ORPHAN_DEAD_AFTER=" + orphanAfter.String()},
 		Functions: harness.NewRecords(t).FunctionsYAML(presentFunction, misspelled,
-			harness.NewDownSubscriber().Function(t, "absent", "SubscribeStream", "orders")),
+			harness.NewDownSubscriber().Function(t, "absent", "SubscribeStream", "orders,brief", "StreamMaxAge", maxAge),
+			briefFunction),
 	})
 	orders := harness.StreamClient{T: t, Cluster: c, Stream: "orders"}
+	brief := harness.StreamClient{T: t, Cluster: c, Stream: "brief"}
 	orders.WaitForSubscribers("present", "misspelled", "absent")
+	brief.WaitForSubscribers("absent", "reader")
+	absentBefore := orders.Subscription("absent")
 	presentBefore, misspelledBefore := orders.Subscription("present"), orders.Subscription("misspelled")
 	orders.PublishMany(150, 10)
 
 	c.Stop(syscall.SIGTERM)
 	harness.Sleep(orphanAfter)
-	replaceFunctions(t, c, presentFunction, withAnnotations(misspelled, map[string]string{"SubscribeStraem": "orders"}))
+	replaceFunctions(t, c, presentFunction, briefFunction,
+		withAnnotations(misspelled, map[string]string{"SubscribeStraem": "orders"}))
 	restartedAt := time.Now()
 	c.Run()
-	orders.WaitForStatus(http.MethodGet, "/functions/absent", http.StatusNotFound)
+	brief.WaitForStatus(http.MethodGet, "/functions/absent", http.StatusNotFound)
 	if absentFor := time.Since(restartedAt); absentFor < orphanAfter {
 		t.Errorf("the subscription ended after an absence of only %v", absentFor)
 	}
 	expectSameSubscription(orders, "present", presentBefore)
 	expectSameSubscription(orders, "misspelled", misspelledBefore)
+	expectSameSubscription(orders, "absent", absentBefore) // this stream keeps messages for 7 days
 	present.Down.Store(false)
 	orders.WaitForAcknowledged("present", 150)
 	present.Deliveries().ExpectRangeOnce(t, "present", 1, 150)

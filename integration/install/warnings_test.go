@@ -113,7 +113,7 @@ func TestUpSaysWhenASubscriptionEnds(t *testing.T) {
 	awaitLag("2")
 
 	// Another project takes the name.
-	first.runCLI("streams", "replay", "orders", "billing", "--from", "0s")
+	first.runCLI("streams", "replay", "orders", "billing", "--from", "0s", "--force")
 	first.runCLI("resume", "billing")
 	first.runCLI("down")
 	wantSubstrings(t, writeCheckout(t, m, "second", checkoutManifest).start(),

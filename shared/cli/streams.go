@@ -200,7 +200,7 @@ func (cs commandSet) replayStreamCommand() *cobra.Command {
 		Short: "Deliver stored messages to a subscriber again",
 		Long: `Move a function's subscription to another point in a stream. The function then gets every stored message
 from that point on, including those that it has already processed. If it has not yet processed messages
-before that point, they are dropped, and the command prints how many. Other subscribers are not affected.`,
+before that point, the command changes nothing, unless --force drops them. Other subscribers are not affected.`,
 		Example: cs.examples(
 			"streams replay orders billing --from 24h",
 			"streams replay orders billing --from 2026-12-24T18:00:00Z",
@@ -212,6 +212,7 @@ before that point, they are dropped, and the command prints how many. Other subs
 	from := c.Flags().String("from", "",
 		"`when` to start: a duration ago such as 24h or 7d, an RFC 3339 time, a message ID, or earliest")
 	dryRun := c.Flags().Bool("dry-run", false, "print what would be replayed and dropped, and change nothing")
+	force := c.Flags().Bool("force", false, "drop the unprocessed messages before that point")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *from == "" {
@@ -226,11 +227,14 @@ before that point, they are dropped, and the command prints how many. Other subs
 		path := streamPath(args[0]) + "/functions/" + url.PathEscape(args[1]) + "/replay?from=" + url.QueryEscape(*from)
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var subscription streams.Subscription
-			method := http.MethodPost
-			if *dryRun {
-				method = http.MethodGet
+			err := e.DoJSON(ctx, http.MethodGet, path, nil, &subscription) // only a preview
+			if err == nil && !*dryRun {
+				if dropped := subscription.DroppedCount; dropped != nil && *dropped > 0 && !*force {
+					return fmt.Errorf("nothing was changed: %s would lose %s from before that point; choose an earlier "+
+						"--from, or add --force", args[1], pluralize(*dropped, "unprocessed message"))
+				}
+				err = e.DoJSON(ctx, http.MethodPost, path, nil, &subscription)
 			}
-			err := e.DoJSON(ctx, method, path, nil, &subscription)
 			switch {
 			case isNotFound(err):
 				return cmp.Or(e.checkSubscribed(ctx, args[0], args[1]), e.operatorOnlyError())

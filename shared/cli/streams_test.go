@@ -29,7 +29,10 @@ func startStreamsEdge(t *testing.T) string {
 
 		"POST /data/streams/orders/functions/billing/replay?from=2026-12-24T18%3A00%3A00%2B01%3A00": `{"Lag":12}`,
 
-		"GET /data/streams/orders/functions/billing/replay?from=1s": `{"DroppedCount":2}`,
+		"GET /data/streams/orders/functions/billing/replay?from=2026-12-24T18%3A00%3A00%2B01%3A00": `{"Lag":12}`,
+
+		"GET /data/streams/orders/functions/billing/replay?from=1s":  `{"DroppedCount":2}`,
+		"POST /data/streams/orders/functions/billing/replay?from=1s": `{"DroppedCount":2}`,
 
 		"GET /dead-letters/billing?limit=100": `[{"Id":"a","Function":"billing","State":"Dead","Tries":1,"MaxTries":1,
 			"LastStatus":400,"Method":"POST","Path":"/new","Stream":"orders"}]`,
@@ -89,6 +92,8 @@ func TestStreamCommands(t *testing.T) {
 		want       string
 	}{
 		{"streams replay orders billing --from 2026-12-24T18:00:00+01:00", 0, "replaying 12 messages of orders to billing"},
+		{"streams replay orders billing --from 1s", 1, "billing would lose 2 unprocessed messages"},
+		{"streams replay orders billing --from 1s --force", 0, "dropped 2 unprocessed messages for billing"},
 		{"streams replay orders billing", 2, "--from 24h"},
 		{"streams replay orders --from 1h", 2, "one of its subscribers"},
 		{"streams replay order billing --from 1h", 1, `stream "order" not found`},

@@ -2,6 +2,7 @@ package function
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -16,10 +17,11 @@ const (
 	AnnotationStreamMaxLength = "SlimFaas/StreamMaxLength"
 )
 
-// The retention of a stream whose subscribers ask for no other.
+// The retention of a stream whose subscribers ask for no other. The length is out of reach, so that the queue's
+// capacity in bytes decides: that refuses publishers, whereas the length drops unprocessed messages.
 const (
-	DefaultStreamMaxAge    = 24 * time.Hour
-	DefaultStreamMaxLength = 100000
+	DefaultStreamMaxAge    = 7 * 24 * time.Hour
+	DefaultStreamMaxLength = math.MaxInt32
 )
 
 const maxStreamNameLength = 256

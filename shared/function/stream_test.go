@@ -10,10 +10,11 @@ func TestStreamSubscriptions(t *testing.T) {
 	spec, problems := Parse("billing", map[string]string{
 		AnnotationSubscribeStream:   "Private:orders, public:Notes.v2,plain,plain",
 		AnnotationDefaultVisibility: "Private",
-		AnnotationStreamMaxAge:      "7d",
+		AnnotationStreamMaxAge:      "2d",
 	})
 	want := []StreamSubscription{
-		{"orders", Private, 604800, 100000}, {"Notes.v2", Public, 604800, 100000}, {"plain", Private, 604800, 100000},
+		{"orders", Private, 172800, 2147483647}, {"Notes.v2", Public, 172800, 2147483647},
+		{"plain", Private, 172800, 2147483647},
 	}
 	if len(problems) > 0 {
 		t.Fatalf("problems of Parse() = %v, want none", problems)
@@ -32,7 +33,7 @@ func TestStreamSubscriptions(t *testing.T) {
 		t.Errorf("SubscribeStreams after encoding = %+v, want %+v", decoded.SubscribeStreams, want)
 	}
 	spec, _ = Parse("billing", map[string]string{AnnotationSubscribeStream: "a", AnnotationStreamMaxLength: "5"})
-	wantDefaults := StreamSubscription{"a", Public, 86400, 5}
+	wantDefaults := StreamSubscription{"a", Public, 604800, 5}
 	if got, _ := spec.StreamSubscription("a"); got != wantDefaults {
 		t.Errorf("StreamSubscription(a) = %+v, want %+v", got, wantDefaults)
 	}

@@ -568,7 +568,7 @@ type StreamRecord struct {
 	MaxAgeMs          int64                  `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
 	MaxLength         uint64                 `protobuf:"varint,6,opt,name=max_length,json=maxLength,proto3" json:"max_length,omitempty"`
 	Last              uint64                 `protobuf:"varint,7,opt,name=last,proto3" json:"last,omitempty"`                                                         // the number of the newest message ever appended
-	Expired           uint64                 `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`                                                   // deliveries that were lost to retention
+	Expired           uint64                 `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`                                                   // deliveries that were lost to retention, or with the subscription of a missing function
 	Deleted           bool                   `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`                                                   // the stream only waits for its messages and dead letters to be removed
 	UnusedSinceUnixMs int64                  `protobuf:"varint,10,opt,name=unused_since_unix_ms,json=unusedSinceUnixMs,proto3" json:"unused_since_unix_ms,omitempty"` // when it was created, or last lost a subscriber
 	AnonymousBytes    uint64                 `protobuf:"varint,11,opt,name=anonymous_bytes,json=anonymousBytes,proto3" json:"anonymous_bytes,omitempty"`              // at most this much of the backlog comes from anonymous publishers

@@ -242,7 +242,7 @@ sections:
           - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
           - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: "The statuses that are retried. An attempt without a response is always retried. For an async call, 503 means that the function is [busy](../guides/async-calls.md#busy-functions) and uses up no attempt at first, unless the annotation contains `TimeoutRetries` or lists 503 in this field."}
           - {name: "Default{Async,Publish}.HttpStatusSuccess", type: array of statuses, description: "Statuses that count as success in addition to 2xx and 304, such as `[302, 303]`."}
-          - {name: DefaultAsync.WaitForCallback, type: boolean, default: "true", description: "If the function responds with 202, waits for it to report the result in a callback. With `false`, 202 completes the call."}
+          - {name: DefaultAsync.WaitForCallback, type: boolean, unset: "depends on the call", description: "With `true`, a 202 response means that the function reports the result in a callback. With `false`, 202 completes the call. If it is not set, only calls from `/async-function` and streams wait for a callback."}
           - {name: DefaultAsync.RateLimit, type: string, description: "The most attempts per period, such as `5/1s` or `100/1m`, evenly spaced. Retries and stream messages count. While the value is invalid, calls wait."}
           - {name: DefaultAsync.DeadLetterQueue, type: object, description: "Accepted but ignored. Dead letters are always kept, within the limits of the queue's [settings](../configuration.md#queue)."}
       - name: SlimFaas/NumberParallelRequest
@@ -440,19 +440,21 @@ sections:
           `DefaultVisibility` applies, but the function also joins a private stream of its namespace that exists already.
       - name: SlimFaas/StreamMaxAge
         type: duration
-        default: 24h
-        example: 7d
+        default: 7d
+        example: 30d
         dotnet: true
         description: >-
           How long the streams in `SubscribeStream` retain a message, whether or not it was delivered. If subscribers disagree, the
           largest value applies.
       - name: SlimFaas/StreamMaxLength
         type: integer
-        default: "100000"
+        default: "2147483647"
         example: "1000000"
         dotnet: true
         description: >-
-          How many messages each stream in `SubscribeStream` retains. If subscribers disagree, the largest value applies.
+          How many messages each stream in `SubscribeStream` retains. Beyond that, the oldest leaves, even if it is unprocessed. With the
+          default, streams are limited by `QUEUE_STREAM_BYTES` instead, which refuses publishers. If subscribers disagree, the largest
+          value applies.
 
   - title: Access control
     intro: See [Access control](../concepts/access-control.md).

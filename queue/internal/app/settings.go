@@ -88,7 +88,7 @@ type Retention struct {
 	StreamBytes uint64 `env:"STREAM_BYTES" envDefault:"1073741824" doc:"Maximum total size of the messages in all streams, in bytes. Over the limit, processed messages are evicted first, then dead letters, then the messages of streams without subscribers. When only unprocessed ones remain, publishers get 429. Streams never use more than half of the free disk space. With 0, nothing can be published."`
 	MaxStreams  uint32 `env:"MAX_STREAMS" envDefault:"1000" doc:"Maximum number of streams. The last tenth is reserved for streams that functions subscribe to, and publishing to a further new stream gets 429."`
 	// OrphanDeadAfter is how long the calls of a deleted function wait before they become dead letters.
-	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters, and its stream subscriptions before they end. A worker function is removed this long after its last worker disconnects."`
+	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters. Its stream subscriptions last at least this long. A worker function is removed this long after its last worker disconnects."`
 
 	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
 	// disconnected. A worker is a client that connects to an edge to receive calls. A "key holder" is a

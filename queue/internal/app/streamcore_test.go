@@ -355,6 +355,7 @@ func TestStreamSubscriptionsFollowTheTable(t *testing.T) {
 			Deleted: true,
 			Version: &wire.Version{Epoch: 1, Seq: c.functionTableVersion},
 		})
+		time.Sleep(time.Hour) // the stream's maximum age
 		c.awaitSubscribers()
 		c.eventually("the calls of the ended subscriptions are cancelled", leader.dispatcher.IsIdle)
 	})

@@ -21,6 +21,9 @@ var (
 	streamPublished = newStreamDesc("slimfaas_stream_published_total", "Messages published to the stream.")
 	streamMessages  = newStreamDesc("slimfaas_stream_messages", "Messages that the stream retains.")
 	streamBytes     = newStreamDesc("slimfaas_stream_bytes", "Bytes counted against the QUEUE_STREAM_BYTES quota.")
+	streamLost      = newStreamDesc("slimfaas_stream_lost_total",
+		"Unprocessed messages that subscribers have lost, including the backlog of a missing function whose "+
+			"subscription has ended.")
 
 	subscriptionLag = newSubscriptionDesc("slimfaas_stream_lag",
 		"Retained messages that the subscriber has not acknowledged.")
@@ -32,8 +35,8 @@ var (
 		"Unix time at which a message last left the stream before the subscriber had processed it, or 0 if none has.")
 
 	streamDescs = []*prometheus.Desc{
-		streamPublished, streamMessages, streamBytes, subscriptionLag, subscriptionFailed, subscriptionExpired,
-		subscriptionLastExpired,
+		streamPublished, streamMessages, streamBytes, streamLost, subscriptionLag, subscriptionFailed,
+		subscriptionExpired, subscriptionLastExpired,
 	}
 )
 
@@ -59,6 +62,7 @@ func (c Collector) collectStream(out chan<- prometheus.Metric, stream *streamSna
 	out <- prometheus.MustNewConstMetric(streamPublished, prometheus.CounterValue, float64(stream.Last), stream.Name)
 	out <- prometheus.MustNewConstMetric(streamMessages, prometheus.GaugeValue, float64(stream.Count), stream.Name)
 	out <- prometheus.MustNewConstMetric(streamBytes, prometheus.GaugeValue, float64(stream.Bytes), stream.Name)
+	out <- prometheus.MustNewConstMetric(streamLost, prometheus.CounterValue, float64(stream.Expired), stream.Name)
 	isTaken := make(map[string]bool, len(stream.subscriptions))
 	for i := range stream.subscriptions {
 		s := &stream.subscriptions[i]

@@ -58,6 +58,7 @@ type leaderLoop struct {
 // when the node loses the leadership. It sleeps, and writes nothing, while nothing changes or expires.
 func (s *Service) RunAsLeader(ctx context.Context) {
 	defer s.refusals.Store(nil)
+	defer s.longAbsent.Store(nil)
 	if !s.declarations.isEmpty() {
 		s.requestSync()
 	}
@@ -131,13 +132,23 @@ func (l *leaderLoop) syncSubscriptions(ctx context.Context) error {
 			return err
 		}
 		for i, c := range commands {
-			if c.GetUnsubscribe() && results[i].Code == fsm.OK {
-				l.config.Log.Info("stream subscription ended", "stream", c.GetStream(), "fn", c.GetFunction())
-			}
+			l.logIfEnded(c, results[i])
 		}
 	}
 	l.schedulePass(time.Now().Add(retryInterval))
 	return nil
+}
+
+// logIfEnded logs the end of a subscription, if c has ended one.
+func (s *Service) logIfEnded(c *wire.StreamCommand, result fsm.Result) {
+	switch {
+	case !c.GetUnsubscribe() || result.Code != fsm.OK || c.GetFunction() == retentionSetter:
+	case result.Count > 0:
+		s.config.Log.Warn("stream subscription of a missing function ended, and lost its unprocessed messages",
+			"stream", c.GetStream(), "fn", c.GetFunction(), "messages", result.Count)
+	default:
+		s.config.Log.Info("stream subscription ended", "stream", c.GetStream(), "fn", c.GetFunction())
+	}
 }
 
 // makePlan plans for the current state and function table.
@@ -168,16 +179,21 @@ func (l *leaderLoop) makePlan() *planner {
 			p.functions[storedName] = tableFunction{declarationOf(current), record.GetName(), record.GetVersion()}
 		}
 	}
-	stillMissing := map[string]time.Time{}
+	p.lossVersion = l.lossVersion()
+	stillMissing, longAbsent := map[string]time.Time{}, map[string]bool{}
 	l.config.Node.View(func(m *fsm.Machine) {
 		p.state = fsm.StateOf[*stream.State](m)
-		p.isGone = func(storedName string) bool {
+		p.isGone = func(storedName string, maxAge time.Duration) bool {
 			since, wasMissing := l.missingSince[storedName]
 			if !wasMissing || names.IsUnwatched(m, storedName) { // it may exist where no scaler looks
 				since = now
 			}
 			stillMissing[storedName] = since
 			goneAt := since.Add(l.config.AbsenceTimeout)
+			if !now.Before(goneAt) {
+				longAbsent[storedName] = true
+				goneAt = since.Add(maxAge)
+			}
 			if now.Before(goneAt) { // a time in the past would override the delay after a failed proposal
 				l.schedulePass(goneAt)
 				return false
@@ -188,6 +204,7 @@ func (l *leaderLoop) makePlan() *planner {
 	})
 	slices.SortStableFunc(p.refusals, func(a, b Refusal) int { return cmp.Compare(a.Stream, b.Stream) })
 	l.missingSince = stillMissing
+	l.longAbsent.Store(&longAbsent)
 	if p.nextDeletionUnixMs != 0 {
 		l.schedulePass(time.UnixMilli(p.nextDeletionUnixMs))
 	}

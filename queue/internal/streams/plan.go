@@ -30,8 +30,11 @@ type planner struct {
 	functions  map[string]tableFunction // by stored name
 	maxStreams uint32
 	nowUnixMs  int64
-	// isGone reports whether a function that is missing from the table has been so for long enough.
-	isGone func(storedName string) bool
+	// isGone reports whether a function that is missing from the table has been so for long enough to lose its
+	// subscription to a stream with this maximum age.
+	isGone func(storedName string, maxAge time.Duration) bool
+	// lossVersion is the version of the command that ends such a subscription.
+	lossVersion uint32
 
 	commands []*wire.StreamCommand
 	refusals []Refusal
@@ -81,6 +84,12 @@ func (p *planner) plan() {
 			requestsByStream[wanted.Name] = append(requestsByStream[wanted.Name], request{f, storedName, wanted})
 		}
 	}
+	// These commands lead the plan, so that the end of a log entry separates none of their pairs.
+	for _, s := range p.state.Streams() {
+		if !slices.ContainsFunc(requestsByStream[s.Info().Name], setsRetention) {
+			p.planDefaultRetention(s)
+		}
+	}
 	// New subscriptions come first, so that a stream's retention does not drop while one subscriber replaces another.
 	for _, name := range slices.Sorted(maps.Keys(requestsByStream)) {
 		if s := p.state.Stream(name); s != nil {
@@ -95,6 +104,40 @@ func (p *planner) plan() {
 		if requestsByStream[s.Info().Name] == nil {
 			p.planDeletionIfUnused(s)
 		}
+	}
+}
+
+func setsRetention(r request) bool { return r.isComplete && !r.joinsOnly }
+
+// retentionSetter is the subscriber through which planDefaultRetention works. No function can have this name.
+const retentionSetter = "default-retention/"
+
+// planDefaultRetention gives the default retention to a stream that a publisher has created, unless a subscriber asks
+// for one. Only a subscription can set the retention, which outlasts it, so one begins and ends in the same log entry.
+func (p *planner) planDefaultRetention(s *stream.Stream) {
+	info := s.Info()
+	hasInitialRetention := info.MaxAge == stream.InitialMaxAge && info.MaxLength == stream.InitialMaxLength
+	isAskedFor := slices.ContainsFunc(s.Subscribers(), func(sub stream.Subscriber) bool {
+		return sub.Settings.GetMaxLength() > 0
+	})
+	if !hasInitialRetention || isAskedFor || p.subscriptionCount >= stream.MaxSubscriptions {
+		return
+	}
+	p.addSubscribeCommand(info.Name, retentionSetter, &wire.StreamSubscribe{
+		Namespace: info.Namespace,
+		Private:   info.Private,
+		MaxAgeMs:  function.DefaultStreamMaxAge.Milliseconds(),
+		MaxLength: function.DefaultStreamMaxLength,
+	})
+	p.commands = append(p.commands, unsubscribeCommand(info.Name, retentionSetter, 0))
+}
+
+func unsubscribeCommand(name, storedName string, version uint32) *wire.StreamCommand {
+	return &wire.StreamCommand{
+		Stream:   name,
+		Function: storedName,
+		Version:  version,
+		Command:  &wire.StreamCommand_Unsubscribe{Unsubscribe: true},
 	}
 }
 
@@ -184,13 +227,11 @@ func (p *planner) planEndings(s *stream.Stream) {
 		f, isPresent := p.functions[sub.Function]
 		_, isDeclared := f.find(info.Name)
 		switch {
-		case !isPresent && !p.isGone(sub.Function), isPresent && (!f.isComplete || isDeclared):
-		case !isPresent, sub.Settings.GetDeclared() && !isOlder(f.version, sub.Settings):
-			p.commands = append(p.commands, &wire.StreamCommand{
-				Stream:   info.Name,
-				Function: sub.Function,
-				Command:  &wire.StreamCommand_Unsubscribe{Unsubscribe: true},
-			})
+		case !isPresent && !p.isGone(sub.Function, info.MaxAge), isPresent && (!f.isComplete || isDeclared):
+		case !isPresent:
+			p.commands = append(p.commands, unsubscribeCommand(info.Name, sub.Function, p.lossVersion))
+		case sub.Settings.GetDeclared() && !isOlder(f.version, sub.Settings):
+			p.commands = append(p.commands, unsubscribeCommand(info.Name, sub.Function, 0))
 		case !sub.Settings.GetDeclared():
 			// An operator's subscription stays, but follows the function to another namespace.
 			isRefused := s.RefusalReason(info.Private, f.namespace) != ""

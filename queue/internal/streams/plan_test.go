@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
@@ -50,7 +51,8 @@ func converge(t *testing.T, m *fsm.Machine, functions map[string]tableFunction) 
 	t.Helper()
 	state := fsm.StateOf[*stream.State](m)
 	for range 4 {
-		p := planner{state: state, functions: functions, maxStreams: 1, isGone: func(name string) bool { return name == "gone" }}
+		isGone := func(name string, _ time.Duration) bool { return name == "gone" }
+		p := planner{state: state, functions: functions, maxStreams: 1, isGone: isGone}
 		p.plan()
 		for _, c := range p.commands {
 			command, err := stream.EncodeCommand(c, nil)

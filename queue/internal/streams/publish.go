@@ -41,6 +41,9 @@ func (s *Service) PreparePublish(ctx context.Context, p Publication) (raftcmd.Co
 		return nil, err
 	}
 	command, err := s.checkPublication(&p)
+	if command != nil && s.endSubscriptionsInTheWay(ctx, command, len(p.Payload)) {
+		command, err = s.checkPublication(&p)
+	}
 	if err != nil { // the state may be stale, and a follower must redirect instead of refusing
 		err = s.config.Node.ReadBarrier(ctx)
 		if err != nil {
@@ -77,7 +80,7 @@ func (s *Service) awaitSync(ctx context.Context) error {
 	return nil
 }
 
-// checkPublication returns the command for p, or the reason why the current state refuses it.
+// checkPublication returns the command for p, and the reason why the current state refuses it, if it does.
 func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) {
 	if !s.Supported() {
 		return nil, &Error{Unavailable, DetailUnsupported}
@@ -123,8 +126,8 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 	case isTooLarge(result) && command.GetMaxBytes() < s.config.MaxBytes:
 		return nil, &Error{Full, "the queue's disk has no space for the message"}
 	case result.Detail == stream.DetailSubscribersBehind && command.GetMaxBytes() < s.config.MaxBytes:
-		return nil, &Error{Full, "streams have used their half of the queue's free disk space, and a subscriber has to " +
-			"catch up"}
+		return command, &Error{Full, "streams have used their half of the queue's free disk space, and a subscriber has " +
+			"to catch up"}
 	}
 	return command, errorOf(result, Unavailable)
 }

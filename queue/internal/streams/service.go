@@ -41,7 +41,8 @@ type Config struct {
 	MaxKeys uint64
 	// AnonymousPercent is the share of MaxBytes and MaxKeys for external publishers without an API key.
 	AnonymousPercent uint32
-	// AbsenceTimeout is how long a function may be missing from the table before its subscriptions end.
+	// AbsenceTimeout is how long a function may be missing from the table before its subscriptions can end. They then
+	// last up to their stream's maximum age, unless their backlog would stop publishers.
 	AbsenceTimeout time.Duration
 	Log            *slog.Logger
 }
@@ -55,6 +56,8 @@ type Service struct {
 	pendingSync   atomic.Pointer[pendingSync]
 	refusals      atomic.Pointer[[]Refusal]
 	lastRejection atomic.Pointer[rejection]
+	// longAbsent holds the stored names of the subscribers that have been missing for AbsenceTimeout.
+	longAbsent atomic.Pointer[map[string]bool]
 }
 
 // New returns a Service.
@@ -95,6 +98,14 @@ func (s *Service) commandVersion() uint32 {
 		return 0
 	}
 	return stream.Version2
+}
+
+// lossVersion returns the version of the command that ends the subscription of a missing function.
+func (s *Service) lossVersion() uint32 {
+	if s.config.Node.KindVersion(stream.Kind.Name) < stream.Version4 {
+		return 0
+	}
+	return stream.Version4
 }
 
 // errorOf converts the result of a command. fsm.Stale, whose meaning depends on the command, becomes staleReason.

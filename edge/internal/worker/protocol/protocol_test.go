@@ -106,12 +106,18 @@ func TestStreamSubscriptions(t *testing.T) {
 	r := mustParseRegistration(t, `{"defaultVisibility":"Private","streamMaxLength":5,"subscribeStreams":[
 		{"name":"c","visibility":"Publik"},{"name":"b","visibility":null},{"name":"a","visibility":"Public"},"b"]}`)
 	want := []function.StreamSubscription{
-		{Name: "a", Visibility: function.Public, MaxAgeSeconds: 86400, MaxLength: 5},
-		{Name: "b", Visibility: function.Private, MaxAgeSeconds: 86400, MaxLength: 5},
-		{Name: "c", Visibility: function.Private, MaxAgeSeconds: 86400, MaxLength: 5},
+		{Name: "a", Visibility: function.Public, MaxAgeSeconds: 604800, MaxLength: 5},
+		{Name: "b", Visibility: function.Private, MaxAgeSeconds: 604800, MaxLength: 5},
+		{Name: "c", Visibility: function.Private, MaxAgeSeconds: 604800, MaxLength: 5},
 	}
 	if !slices.Equal(r.Spec.SubscribeStreams, want) {
 		t.Errorf("got %+v, want %+v", r.Spec.SubscribeStreams, want)
+	}
+	// A worker must be able to join those that registered while these were the defaults.
+	omitted := mustParseRegistration(t, `{"subscribeStreams":["a"]}`)
+	stored := mustParseRegistration(t, `{"subscribeStreams":["a"],"streamMaxAgeSeconds":86400,"streamMaxLength":100000}`)
+	if !bytes.Equal(omitted.Fingerprint, stored.Fingerprint) {
+		t.Error("the fingerprint of a worker that omits the retention depends on the defaults")
 	}
 	// Edges of older releases ignore these fields, and must compute the same fingerprint for a worker without streams.
 	withoutStreams := mustParseRegistration(t, `{"subscribeStreams":[],"streamMaxAgeSeconds":5,"streamMaxLength":0}`)

@@ -57,8 +57,8 @@ type workerConfig struct {
 	NumberParallelRequestPerPod int32 `json:"NumberParallelRequestPerPod"`
 	// The two limits are the retention that the worker asks for in each of its streams.
 	SubscribeStreams    []visibilityRule `json:"SubscribeStreams"`
-	StreamMaxAgeSeconds int64            `json:"StreamMaxAgeSeconds"`
-	StreamMaxLength     int64            `json:"StreamMaxLength"`
+	StreamMaxAgeSeconds *int64           `json:"StreamMaxAgeSeconds"`
+	StreamMaxLength     *int64           `json:"StreamMaxLength"`
 }
 
 // enumValue is the value of a .NET enum, given by name or by number. It is empty if the field was not set.
@@ -139,8 +139,6 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	c, defaults := &request.Configuration, function.Default()
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)
 	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod)
-	c.StreamMaxAgeSeconds = int64(function.DefaultStreamMaxAge / time.Second)
-	c.StreamMaxLength = function.DefaultStreamMaxLength
 	err := json.Unmarshal(payload, &request)
 	r := &Registration{OriginalName: strings.TrimSpace(request.FunctionName)}
 	r.Name = strings.ToLower(r.OriginalName)
@@ -167,7 +165,7 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 	if err := r.addStreams(c); err != nil {
 		return nil, fmt.Errorf("Invalid register payload: %w.", err)
 	}
-	r.Fingerprint = computeFingerprint(r.Spec, c.Configuration)
+	r.Fingerprint = computeFingerprint(r.Spec, c)
 	return r, nil
 }
 
@@ -225,15 +223,17 @@ func (r *Registration) addStreams(c *workerConfig) error {
 	if len(c.SubscribeStreams) == 0 {
 		return nil
 	}
-	if min(c.StreamMaxAgeSeconds, c.StreamMaxLength) < 1 {
+	maxAgeSeconds := limitOr(c.StreamMaxAgeSeconds, int(function.DefaultStreamMaxAge/time.Second))
+	maxLength := limitOr(c.StreamMaxLength, function.DefaultStreamMaxLength)
+	if min(maxAgeSeconds, maxLength) < 1 {
 		return errors.New("streamMaxAgeSeconds and streamMaxLength must be at least 1")
 	}
 	for _, stream := range c.SubscribeStreams {
 		subscription := function.StreamSubscription{
 			Name:          strings.TrimSpace(stream.Name),
 			Visibility:    stream.Visibility.toVisibility(r.Spec.DefaultVisibility),
-			MaxAgeSeconds: int(min(c.StreamMaxAgeSeconds, math.MaxInt32)),
-			MaxLength:     int(min(c.StreamMaxLength, math.MaxInt32)),
+			MaxAgeSeconds: maxAgeSeconds,
+			MaxLength:     maxLength,
 		}
 		earlier, isRepeated := r.Spec.StreamSubscription(subscription.Name)
 		switch {
@@ -255,9 +255,24 @@ func (r *Registration) addStreams(c *workerConfig) error {
 	return nil
 }
 
+// limitOr returns the limit that a worker has sent, or else fallback.
+func limitOr(sent *int64, fallback int) int {
+	if sent == nil {
+		return fallback
+	}
+	return int(min(*sent, math.MaxInt32))
+}
+
+// In a fingerprint, these stand for a retention that the worker has left out. The queue stores fingerprints, so they
+// do not follow the defaults.
+const (
+	omittedStreamMaxAge    = 86400
+	omittedStreamMaxLength = 100000
+)
+
 // computeFingerprint hashes only the settings that the worker sent, so that edges of different releases agree
 // even if their defaults differ.
-func computeFingerprint(s function.Specification, rawConfiguration string) []byte {
+func computeFingerprint(s function.Specification, c *workerConfig) []byte {
 	events := slices.SortedFunc(slices.Values(s.SubscribeEvents), func(a, b function.Subscription) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Visibility, b.Visibility))
 	})
@@ -265,7 +280,7 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Visibility, b.Visibility))
 	})
 	var text strings.Builder
-	fmt.Fprintf(&text, "%q %q %d %d %d %d %t", s.DependsOn, rawConfiguration, s.DefaultVisibility, s.DefaultTrust,
+	fmt.Fprintf(&text, "%q %q %d %d %d %d %t", s.DependsOn, c.Configuration, s.DefaultVisibility, s.DefaultTrust,
 		s.NumberParallelRequest, s.NumberParallelRequestPerPod, s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest)
 	for _, e := range events {
 		fmt.Fprintf(&text, " event %q %d", e.Name, e.Visibility)
@@ -274,7 +289,8 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 		fmt.Fprintf(&text, " path %q %d", rule.Path, rule.Visibility)
 	}
 	for _, stream := range s.SubscribeStreams {
-		fmt.Fprintf(&text, " stream %q %d %d %d", stream.Name, stream.Visibility, stream.MaxAgeSeconds, stream.MaxLength)
+		fmt.Fprintf(&text, " stream %q %d %d %d", stream.Name, stream.Visibility,
+			limitOr(c.StreamMaxAgeSeconds, omittedStreamMaxAge), limitOr(c.StreamMaxLength, omittedStreamMaxLength))
 	}
 	sum := digest.Sumf("%s", text.String())
 	return sum[:]

@@ -115,15 +115,19 @@ func (s *Stream) overflow(sub *subscription) Overflow {
 	return Overflow{Ready: count}
 }
 
+// BacklogBytes returns the space that the stream's unprocessed messages take, or those of anonymous publishers.
+func (s *Stream) BacklogBytes(onlyAnonymous bool) uint64 {
+	if onlyAnonymous {
+		return s.anonymousBytes()
+	}
+	return s.backlog.bytes
+}
+
 // LargestBacklog returns the stream whose unprocessed messages take the most space, or nil if there are none.
 func (s *State) LargestBacklog(onlyAnonymous bool) (largest *Stream) {
 	var largestBytes uint64
 	for _, stream := range s.Streams() {
-		bytes := stream.backlog.bytes
-		if onlyAnonymous {
-			bytes = stream.anonymousBytes()
-		}
-		if bytes > largestBytes {
+		if bytes := stream.BacklogBytes(onlyAnonymous); bytes > largestBytes {
 			largest = stream
 			largestBytes = bytes
 		}

@@ -28,17 +28,23 @@ func (s *Stream) CheckReplay(function string, from *wire.StreamRewind) (start ui
 	case start > last+1:
 		return 0, fsm.Result{Code: fsm.Invalid, Detail: "the position is beyond the end of the stream"}
 	}
+	return start, fsm.Result{Count: s.countUnprocessed(sub, start)}
+}
+
+// countUnprocessed counts the messages before the number end that a subscriber has yet to process, without its dead
+// letters.
+func (s *Stream) countUnprocessed(sub *subscription, end uint64) (count uint64) {
 	for number, d := range sub.deliveries {
-		if number < start && d.state != fsm.Dead {
-			result.Count++
+		if number < end && d.state != fsm.Dead {
+			count++
 		}
 	}
-	for number := sub.record.GetNext(); number < start; number++ {
+	for number := sub.record.GetNext(); number < end; number++ {
 		if s.state.isAddressedTo(s.message(number), sub) {
-			result.Count++
+			count++
 		}
 	}
-	return start, result
+	return count
 }
 
 // replay replaces a subscription with one that starts at another message.

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -33,11 +34,21 @@ const Version2 = 2
 // Version3 adds ordering keys. Only a command that has one uses it.
 const Version3 = 3
 
+// Version4 counts the unprocessed messages of a subscription that ends. Only the command for a missing function uses it.
+const Version4 = 4
+
+// The retention of a new stream, until a subscriber's command sets another. A change of these numbers would change the
+// result of the commands in stored logs, so the defaults that users see travel in commands instead.
+const (
+	InitialMaxAge    = 24 * time.Hour
+	InitialMaxLength = 100000
+)
+
 // Kind registers the stream state machine. EncodeCommand builds its commands.
 var Kind = fsm.Kind{
 	Number:                kindNumber,
 	Name:                  "stream",
-	Version:               Version3,
+	Version:               Version4,
 	SuppliesRemovedValues: true,
 	New: func() fsm.KindState {
 		return &State{byName: map[string]*Stream{}, deliveries: map[raftcmd.ID]*delivery{}}
@@ -142,7 +153,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	case *wire.StreamCommand_Subscribe:
 		return a.subscribe(stream, command)
 	case *wire.StreamCommand_Unsubscribe:
-		return a.unsubscribe(stream, command.GetFunction())
+		return a.unsubscribe(stream, command)
 	case *wire.StreamCommand_Replay:
 		return a.replay(stream, command)
 	case *wire.StreamCommand_Skip:
@@ -176,7 +187,7 @@ func (s *State) checkCreate(name string, maxStreams uint32) fsm.Result {
 	return fsm.Result{}
 }
 
-// createStream adds an empty stream with the default retention.
+// createStream adds an empty stream with the initial retention.
 func (a applier) createStream(name string, private bool, namespace string, seed []byte) *Stream {
 	id := a.entry.NextSeq()
 	generation := deriveSecret(seed, id)
@@ -184,8 +195,8 @@ func (a applier) createStream(name string, private bool, namespace string, seed 
 		Name:              name,
 		Generation:        generation,
 		Private:           private,
-		MaxAgeMs:          function.DefaultStreamMaxAge.Milliseconds(),
-		MaxLength:         function.DefaultStreamMaxLength,
+		MaxAgeMs:          InitialMaxAge.Milliseconds(),
+		MaxLength:         InitialMaxLength,
 		UnusedSinceUnixMs: a.entry.NowUnixMs(),
 	}
 	if private {

@@ -135,19 +135,24 @@ func (a applier) updateRetention(stream *Stream) {
 	a.entry.Notify(Changed{})
 }
 
-func (a applier) unsubscribe(stream *Stream, function string) fsm.Result {
+// unsubscribe ends a subscription. From Version4 on, the result's Count is the number of messages that it loses.
+func (a applier) unsubscribe(stream *Stream, command *wire.StreamCommand) (result fsm.Result) {
 	if stream == nil {
 		return resultNoStream
 	}
-	sub, _ := stream.findSubscription(function)
+	sub, _ := stream.findSubscription(command.GetFunction())
 	if sub == nil {
 		return resultNoSubscription
+	}
+	if command.GetVersion() >= Version4 {
+		result.Count = stream.countUnprocessed(sub, stream.record.GetLast()+1)
+		stream.record.Expired += result.Count
 	}
 	a.endSubscription(stream, sub)
 	stream.record.UnusedSinceUnixMs = a.entry.NowUnixMs()
 	a.markDirty(stream)
 	a.updateRetention(stream)
-	return fsm.Result{}
+	return result
 }
 
 // endSubscription removes a subscription and cancels its waiting calls. Its dead letters stay.
