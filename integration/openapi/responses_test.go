@@ -163,6 +163,8 @@ func (s *stack) exerciseJobs() {
 	s.expectText(queued, "GET /explain/job/endless")
 	s.expect(200, "GET /explain/job/report")
 	s.expectText(running, "GET /jobs/status")
+	s.expect(200, "POST /job/endless/"+queued+"/cancel")
+	s.expect(409, "POST /job/endless/"+queued+"/cancel")
 	s.expect(200, "DELETE /job/endless/"+queued)
 	s.expect(200, "DELETE /job/endless/"+running)
 }

@@ -133,12 +133,13 @@ func (cs commandSet) cancelRun(c *cobra.Command, args []string) error {
 		return err
 	}
 	return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-		err := e.DoJSON(ctx, http.MethodDelete, "/job/"+url.PathEscape(args[0])+"/"+url.PathEscape(args[1]), nil, nil)
+		path := "/job/" + url.PathEscape(args[0]) + "/" + url.PathEscape(args[1]) + "/cancel"
+		err := e.DoJSON(ctx, http.MethodPost, path, nil, nil)
 		if isNotFound(err) {
 			return fmt.Errorf("run %q not found; %s lists the runs", args[1], e.Suggest.Command("jobs", args[0]))
 		}
 		if err == nil {
-			fmt.Fprintf(c.OutOrStdout(), "run %s is cancelled, or deleted if it had finished\n", args[1])
+			fmt.Fprintf(c.OutOrStdout(), "run %s is cancelled\n", args[1])
 		}
 		return err
 	})

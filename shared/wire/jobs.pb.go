@@ -328,6 +328,7 @@ type JobChange struct {
 	//	*JobChange_Put
 	//	*JobChange_Drop
 	//	*JobChange_Fire
+	//	*JobChange_CancelUnfinished
 	Change        isJobChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -451,6 +452,15 @@ func (x *JobChange) GetFire() *JobFire {
 	return nil
 }
 
+func (x *JobChange) GetCancelUnfinished() *JobCancel {
+	if x != nil {
+		if x, ok := x.Change.(*JobChange_CancelUnfinished); ok {
+			return x.CancelUnfinished
+		}
+	}
+	return nil
+}
+
 type isJobChange_Change interface {
 	isJobChange_Change()
 }
@@ -491,6 +501,12 @@ type JobChange_Fire struct {
 	Fire *JobFire `protobuf:"bytes,9,opt,name=fire,proto3,oneof"`
 }
 
+type JobChange_CancelUnfinished struct {
+	// cancel_unfinished is never in the log: the leader turns it into a cancel with keep_finished. A leader that does
+	// not know that field refuses this change, instead of deleting a finished run.
+	CancelUnfinished *JobCancel `protobuf:"bytes,10,opt,name=cancel_unfinished,json=cancelUnfinished,proto3,oneof"`
+}
+
 func (*JobChange_Submit) isJobChange_Change() {}
 
 func (*JobChange_Begin) isJobChange_Change() {}
@@ -508,6 +524,8 @@ func (*JobChange_Put) isJobChange_Change() {}
 func (*JobChange_Drop) isJobChange_Change() {}
 
 func (*JobChange_Fire) isJobChange_Change() {}
+
+func (*JobChange_CancelUnfinished) isJobChange_Change() {}
 
 // JobSchedule starts runs of a job at set times. The queue also stores this message in its state. For a given ID, only
 // the record of what was fired changes.
@@ -1533,6 +1551,7 @@ type JobCancel struct {
 	CallerKind    CallerKind             `protobuf:"varint,3,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"` // private jobs are hidden from external callers
 	Callback      *JobCallback           `protobuf:"bytes,4,opt,name=callback,proto3" json:"callback,omitempty"`                                                    // for a run that this cancellation finishes
 	Neighbor      *JobNeighbor           `protobuf:"bytes,5,opt,name=neighbor,proto3" json:"neighbor,omitempty"`                                                    // as in JobSubmit
+	KeepFinished  bool                   `protobuf:"varint,6,opt,name=keep_finished,json=keepFinished,proto3" json:"keep_finished,omitempty"`                       // a finished run is CODE_CONFLICT, and is not deleted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1600,6 +1619,13 @@ func (x *JobCancel) GetNeighbor() *JobNeighbor {
 		return x.Neighbor
 	}
 	return nil
+}
+
+func (x *JobCancel) GetKeepFinished() bool {
+	if x != nil {
+		return x.KeepFinished
+	}
+	return false
 }
 
 // JobForget deletes old finished runs. The queue's leader proposes it.
@@ -2788,7 +2814,7 @@ const file_jobs_proto_rawDesc = "" +
 	"\bschedule\x18\x10 \x01(\fR\bschedule\x12&\n" +
 	"\x0finstant_unix_ms\x18\x11 \x01(\x03R\rinstantUnixMs\x12\x1f\n" +
 	"\vrequest_seq\x18\x12 \x01(\x04R\n" +
-	"requestSeq\"\xc8\x03\n" +
+	"requestSeq\"\x8f\x04\n" +
 	"\tJobChange\x120\n" +
 	"\x06submit\x18\x01 \x01(\v2\x16.slimfaas.v1.JobSubmitH\x00R\x06submit\x12-\n" +
 	"\x05begin\x18\x02 \x01(\v2\x15.slimfaas.v1.JobBeginH\x00R\x05begin\x120\n" +
@@ -2798,7 +2824,9 @@ const file_jobs_proto_rawDesc = "" +
 	"\tconfigure\x18\x06 \x01(\v2\x19.slimfaas.v1.JobConfigureH\x00R\tconfigure\x12'\n" +
 	"\x03put\x18\a \x01(\v2\x13.slimfaas.v1.JobPutH\x00R\x03put\x12*\n" +
 	"\x04drop\x18\b \x01(\v2\x14.slimfaas.v1.JobDropH\x00R\x04drop\x12*\n" +
-	"\x04fire\x18\t \x01(\v2\x14.slimfaas.v1.JobFireH\x00R\x04fireB\b\n" +
+	"\x04fire\x18\t \x01(\v2\x14.slimfaas.v1.JobFireH\x00R\x04fire\x12E\n" +
+	"\x11cancel_unfinished\x18\n" +
+	" \x01(\v2\x16.slimfaas.v1.JobCancelH\x00R\x10cancelUnfinishedB\b\n" +
 	"\x06change\"\x8e\x03\n" +
 	"\vJobSchedule\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
@@ -2891,14 +2919,15 @@ const file_jobs_proto_rawDesc = "" +
 	"\tJobReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12%\n" +
 	"\x03run\x18\x02 \x01(\v2\x13.slimfaas.v1.JobRunR\x03run\x124\n" +
-	"\bcallback\x18\x03 \x01(\v2\x18.slimfaas.v1.JobCallbackR\bcallback\"\xd3\x01\n" +
+	"\bcallback\x18\x03 \x01(\v2\x18.slimfaas.v1.JobCallbackR\bcallback\"\xf8\x01\n" +
 	"\tJobCancel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x128\n" +
 	"\vcaller_kind\x18\x03 \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
 	"callerKind\x124\n" +
 	"\bcallback\x18\x04 \x01(\v2\x18.slimfaas.v1.JobCallbackR\bcallback\x124\n" +
-	"\bneighbor\x18\x05 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\"\v\n" +
+	"\bneighbor\x18\x05 \x01(\v2\x18.slimfaas.v1.JobNeighborR\bneighbor\x12#\n" +
+	"\rkeep_finished\x18\x06 \x01(\bR\fkeepFinished\"\v\n" +
 	"\tJobForget\"D\n" +
 	"\x10JobChangeRequest\x120\n" +
 	"\achanges\x18\x01 \x03(\v2\x16.slimfaas.v1.JobChangeR\achanges\"D\n" +
@@ -3073,70 +3102,71 @@ var file_jobs_proto_depIdxs = []int32{
 	5,  // 8: slimfaas.v1.JobChange.put:type_name -> slimfaas.v1.JobPut
 	7,  // 9: slimfaas.v1.JobChange.drop:type_name -> slimfaas.v1.JobDrop
 	8,  // 10: slimfaas.v1.JobChange.fire:type_name -> slimfaas.v1.JobFire
-	36, // 11: slimfaas.v1.JobSchedule.caller_kind:type_name -> slimfaas.v1.CallerKind
-	4,  // 12: slimfaas.v1.JobPut.schedules:type_name -> slimfaas.v1.JobSchedule
-	6,  // 13: slimfaas.v1.JobPut.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	36, // 14: slimfaas.v1.JobNeighbor.elsewhere:type_name -> slimfaas.v1.CallerKind
-	36, // 15: slimfaas.v1.JobDrop.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 16: slimfaas.v1.JobDrop.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	14, // 17: slimfaas.v1.JobFire.run:type_name -> slimfaas.v1.JobSubmit
-	1,  // 18: slimfaas.v1.JobFire.concurrency:type_name -> slimfaas.v1.JobConcurrency
-	9,  // 19: slimfaas.v1.JobFire.callback:type_name -> slimfaas.v1.JobCallback
-	13, // 20: slimfaas.v1.JobConfigure.jobs:type_name -> slimfaas.v1.JobConfiguration
-	4,  // 21: slimfaas.v1.JobConfigure.schedules:type_name -> slimfaas.v1.JobSchedule
-	11, // 22: slimfaas.v1.JobConfigure.namespaces:type_name -> slimfaas.v1.JobNamespaces
-	12, // 23: slimfaas.v1.JobConfigure.binding:type_name -> slimfaas.v1.JobBinding
-	13, // 24: slimfaas.v1.JobNamespaces.jobs:type_name -> slimfaas.v1.JobConfiguration
-	4,  // 25: slimfaas.v1.JobNamespaces.schedules:type_name -> slimfaas.v1.JobSchedule
-	36, // 26: slimfaas.v1.JobSubmit.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 27: slimfaas.v1.JobSubmit.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 28: slimfaas.v1.JobReport.run:type_name -> slimfaas.v1.JobRun
-	9,  // 29: slimfaas.v1.JobReport.callback:type_name -> slimfaas.v1.JobCallback
-	36, // 30: slimfaas.v1.JobCancel.caller_kind:type_name -> slimfaas.v1.CallerKind
-	9,  // 31: slimfaas.v1.JobCancel.callback:type_name -> slimfaas.v1.JobCallback
-	6,  // 32: slimfaas.v1.JobCancel.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	3,  // 33: slimfaas.v1.JobChangeRequest.changes:type_name -> slimfaas.v1.JobChange
-	37, // 34: slimfaas.v1.JobChangeResponse.results:type_name -> slimfaas.v1.OpResult
-	36, // 35: slimfaas.v1.GetJobRunRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 36: slimfaas.v1.GetJobRunRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 37: slimfaas.v1.GetJobRunResponse.run:type_name -> slimfaas.v1.JobRun
-	36, // 38: slimfaas.v1.ListJobsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 39: slimfaas.v1.ListJobsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	24, // 40: slimfaas.v1.ListJobsRequest.lookup:type_name -> slimfaas.v1.JobLookup
-	27, // 41: slimfaas.v1.ListJobsResponse.jobs:type_name -> slimfaas.v1.JobStatus
-	25, // 42: slimfaas.v1.ListJobsResponse.match:type_name -> slimfaas.v1.JobMatch
-	13, // 43: slimfaas.v1.JobStatus.job:type_name -> slimfaas.v1.JobConfiguration
-	2,  // 44: slimfaas.v1.JobStatus.begun:type_name -> slimfaas.v1.JobRun
-	4,  // 45: slimfaas.v1.JobStatus.schedules:type_name -> slimfaas.v1.JobSchedule
-	2,  // 46: slimfaas.v1.JobStatus.last_run:type_name -> slimfaas.v1.JobRun
-	38, // 47: slimfaas.v1.JobStatus.schedule_failure:type_name -> slimfaas.v1.ScheduleFailure
-	36, // 48: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 49: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	4,  // 50: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	36, // 51: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
-	6,  // 52: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
-	2,  // 53: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
-	33, // 54: slimfaas.v1.JobWorkRequest.waits:type_name -> slimfaas.v1.JobWait
-	2,  // 55: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
-	4,  // 56: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
-	12, // 57: slimfaas.v1.JobWorkResponse.binding:type_name -> slimfaas.v1.JobBinding
-	19, // 58: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
-	21, // 59: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
-	30, // 60: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
-	23, // 61: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
-	28, // 62: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
-	32, // 63: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
-	20, // 64: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
-	22, // 65: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
-	31, // 66: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
-	26, // 67: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
-	29, // 68: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
-	34, // 69: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
-	64, // [64:70] is the sub-list for method output_type
-	58, // [58:64] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	17, // 11: slimfaas.v1.JobChange.cancel_unfinished:type_name -> slimfaas.v1.JobCancel
+	36, // 12: slimfaas.v1.JobSchedule.caller_kind:type_name -> slimfaas.v1.CallerKind
+	4,  // 13: slimfaas.v1.JobPut.schedules:type_name -> slimfaas.v1.JobSchedule
+	6,  // 14: slimfaas.v1.JobPut.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	36, // 15: slimfaas.v1.JobNeighbor.elsewhere:type_name -> slimfaas.v1.CallerKind
+	36, // 16: slimfaas.v1.JobDrop.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 17: slimfaas.v1.JobDrop.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	14, // 18: slimfaas.v1.JobFire.run:type_name -> slimfaas.v1.JobSubmit
+	1,  // 19: slimfaas.v1.JobFire.concurrency:type_name -> slimfaas.v1.JobConcurrency
+	9,  // 20: slimfaas.v1.JobFire.callback:type_name -> slimfaas.v1.JobCallback
+	13, // 21: slimfaas.v1.JobConfigure.jobs:type_name -> slimfaas.v1.JobConfiguration
+	4,  // 22: slimfaas.v1.JobConfigure.schedules:type_name -> slimfaas.v1.JobSchedule
+	11, // 23: slimfaas.v1.JobConfigure.namespaces:type_name -> slimfaas.v1.JobNamespaces
+	12, // 24: slimfaas.v1.JobConfigure.binding:type_name -> slimfaas.v1.JobBinding
+	13, // 25: slimfaas.v1.JobNamespaces.jobs:type_name -> slimfaas.v1.JobConfiguration
+	4,  // 26: slimfaas.v1.JobNamespaces.schedules:type_name -> slimfaas.v1.JobSchedule
+	36, // 27: slimfaas.v1.JobSubmit.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 28: slimfaas.v1.JobSubmit.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 29: slimfaas.v1.JobReport.run:type_name -> slimfaas.v1.JobRun
+	9,  // 30: slimfaas.v1.JobReport.callback:type_name -> slimfaas.v1.JobCallback
+	36, // 31: slimfaas.v1.JobCancel.caller_kind:type_name -> slimfaas.v1.CallerKind
+	9,  // 32: slimfaas.v1.JobCancel.callback:type_name -> slimfaas.v1.JobCallback
+	6,  // 33: slimfaas.v1.JobCancel.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	3,  // 34: slimfaas.v1.JobChangeRequest.changes:type_name -> slimfaas.v1.JobChange
+	37, // 35: slimfaas.v1.JobChangeResponse.results:type_name -> slimfaas.v1.OpResult
+	36, // 36: slimfaas.v1.GetJobRunRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 37: slimfaas.v1.GetJobRunRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 38: slimfaas.v1.GetJobRunResponse.run:type_name -> slimfaas.v1.JobRun
+	36, // 39: slimfaas.v1.ListJobsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 40: slimfaas.v1.ListJobsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	24, // 41: slimfaas.v1.ListJobsRequest.lookup:type_name -> slimfaas.v1.JobLookup
+	27, // 42: slimfaas.v1.ListJobsResponse.jobs:type_name -> slimfaas.v1.JobStatus
+	25, // 43: slimfaas.v1.ListJobsResponse.match:type_name -> slimfaas.v1.JobMatch
+	13, // 44: slimfaas.v1.JobStatus.job:type_name -> slimfaas.v1.JobConfiguration
+	2,  // 45: slimfaas.v1.JobStatus.begun:type_name -> slimfaas.v1.JobRun
+	4,  // 46: slimfaas.v1.JobStatus.schedules:type_name -> slimfaas.v1.JobSchedule
+	2,  // 47: slimfaas.v1.JobStatus.last_run:type_name -> slimfaas.v1.JobRun
+	38, // 48: slimfaas.v1.JobStatus.schedule_failure:type_name -> slimfaas.v1.ScheduleFailure
+	36, // 49: slimfaas.v1.ListJobSchedulesRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 50: slimfaas.v1.ListJobSchedulesRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	4,  // 51: slimfaas.v1.ListJobSchedulesResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	36, // 52: slimfaas.v1.ListJobRunsRequest.caller_kind:type_name -> slimfaas.v1.CallerKind
+	6,  // 53: slimfaas.v1.ListJobRunsRequest.neighbor:type_name -> slimfaas.v1.JobNeighbor
+	2,  // 54: slimfaas.v1.ListJobRunsResponse.runs:type_name -> slimfaas.v1.JobRun
+	33, // 55: slimfaas.v1.JobWorkRequest.waits:type_name -> slimfaas.v1.JobWait
+	2,  // 56: slimfaas.v1.JobWorkResponse.runs:type_name -> slimfaas.v1.JobRun
+	4,  // 57: slimfaas.v1.JobWorkResponse.schedules:type_name -> slimfaas.v1.JobSchedule
+	12, // 58: slimfaas.v1.JobWorkResponse.binding:type_name -> slimfaas.v1.JobBinding
+	19, // 59: slimfaas.v1.JobService.Change:input_type -> slimfaas.v1.JobChangeRequest
+	21, // 60: slimfaas.v1.JobService.GetRun:input_type -> slimfaas.v1.GetJobRunRequest
+	30, // 61: slimfaas.v1.JobService.ListRuns:input_type -> slimfaas.v1.ListJobRunsRequest
+	23, // 62: slimfaas.v1.JobService.ListJobs:input_type -> slimfaas.v1.ListJobsRequest
+	28, // 63: slimfaas.v1.JobService.ListSchedules:input_type -> slimfaas.v1.ListJobSchedulesRequest
+	32, // 64: slimfaas.v1.JobService.Work:input_type -> slimfaas.v1.JobWorkRequest
+	20, // 65: slimfaas.v1.JobService.Change:output_type -> slimfaas.v1.JobChangeResponse
+	22, // 66: slimfaas.v1.JobService.GetRun:output_type -> slimfaas.v1.GetJobRunResponse
+	31, // 67: slimfaas.v1.JobService.ListRuns:output_type -> slimfaas.v1.ListJobRunsResponse
+	26, // 68: slimfaas.v1.JobService.ListJobs:output_type -> slimfaas.v1.ListJobsResponse
+	29, // 69: slimfaas.v1.JobService.ListSchedules:output_type -> slimfaas.v1.ListJobSchedulesResponse
+	34, // 70: slimfaas.v1.JobService.Work:output_type -> slimfaas.v1.JobWorkResponse
+	65, // [65:71] is the sub-list for method output_type
+	59, // [59:65] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_jobs_proto_init() }
@@ -3155,6 +3185,7 @@ func file_jobs_proto_init() {
 		(*JobChange_Put)(nil),
 		(*JobChange_Drop)(nil),
 		(*JobChange_Fire)(nil),
+		(*JobChange_CancelUnfinished)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

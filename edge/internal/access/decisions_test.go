@@ -102,7 +102,7 @@ var rows = []row{
 	{title: "Start or schedule a job, or delete a schedule",
 		requests: "POST /job/report, POST /job-schedules/report, /job-schedules/report/" + anyID},
 	{title: "List a job's runs and schedules, or read or cancel a run",
-		requests: "GET /job/report, GET /job-schedules/report, /job/report/" + anyID},
+		requests: "GET /job/report, GET /job-schedules/report, /job/report/" + anyID + ", /job/report/" + anyID + "/cancel"},
 	{title: "List jobs", requests: "/jobs/status, /status-jobs"},
 	{title: "See a run's output", requests: "GET /job/report/" + anyID, shows: "printed"},
 

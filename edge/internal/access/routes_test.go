@@ -261,6 +261,8 @@ func (q fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) ([]*
 		}
 	case *wire.JobChange_Cancel:
 		q.noteJobCaller(c.Cancel.GetCallerKind(), c.Cancel.GetNeighbor())
+	case *wire.JobChange_CancelUnfinished:
+		q.noteJobCaller(c.CancelUnfinished.GetCallerKind(), c.CancelUnfinished.GetNeighbor())
 	case *wire.JobChange_Put:
 		q.noteJobCaller(c.Put.GetSchedules()[0].GetCallerKind(), c.Put.GetNeighbor())
 	case *wire.JobChange_Drop:

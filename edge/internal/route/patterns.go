@@ -284,6 +284,16 @@ var patterns = []pattern{
 		action:       access.Operate,
 	},
 	{
+		family:       JobCancel,
+		metricsLabel: "/job/{functionName}/{elementId}/cancel",
+		literal:      "job",
+		params:       2,
+		suffix:       "cancel",
+		methods:      []string{"POST"},
+		noCORS:       true,
+		action:       access.ManageRuns,
+	},
+	{
 		family:       JobRun,
 		metricsLabel: "/job/{functionName}/{elementId}",
 		literal:      "job",

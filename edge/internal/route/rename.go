@@ -11,7 +11,7 @@ import (
 func (r Route) Renamed(functions, jobs map[string]string) Route {
 	renameJob := func(name string) string { return cmp.Or(jobs[strings.ToLower(name)], name) }
 	switch r.Family {
-	case Job, JobRun, JobLogs, JobSchedule, JobSchedules:
+	case Job, JobRun, JobLogs, JobCancel, JobSchedule, JobSchedules:
 		r.Name = renameJob(r.Name)
 	case ExplainJob:
 		r.Params = []string{renameJob(r.Params[0])}

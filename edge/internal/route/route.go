@@ -60,6 +60,7 @@ const (
 	JobSchedule     // delete one schedule
 	JobsStatus      // list all jobs
 	JobLogs         // the output of one run
+	JobCancel       // cancels one run
 	Logs            // the output of a function
 	ExplainJob      // why a job's runs are waiting; Name is "job", and Params[0] the job's name
 	DashboardStream // the dashboard's event stream
@@ -144,7 +145,7 @@ func (r *Route) Action(method string) access.Action {
 	action := patternByFamily[r.Family].action
 	switch {
 	case method != "POST":
-	case action == access.ManageRuns:
+	case action == access.ManageRuns && r.Family != JobCancel:
 		return access.StartRuns
 	case r.Family == Stream && (r.Subpath == "/" || r.Subpath == "//"):
 		return access.Publish

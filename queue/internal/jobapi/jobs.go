@@ -37,6 +37,10 @@ func refusalf(code wire.Code, detail string, args ...any) *wire.OpResult {
 // async call that tells a function that a run has ended. If both results are nil, the change may be proposed.
 // An error fails the whole request.
 func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *wire.OpResult, err error) {
+	if cancel := change.GetCancelUnfinished(); cancel != nil {
+		cancel.KeepFinished = true
+		change.Change = &wire.JobChange_Cancel{Cancel: cancel}
+	}
 	switch change := change.GetChange().(type) {
 	case *wire.JobChange_Submit:
 		return s.admitRunSubmission(change.Submit), nil
@@ -44,6 +48,9 @@ func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *w
 		// principalOf returns the caller on whose behalf the edge sent the request.
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "job run not found"), nil
+		}
+		if refusal := s.checkKeepFinished(change.Cancel); refusal != nil {
+			return refusal, nil
 		}
 		// The state machine sends this callback only if the run is still queued. An active run gets its
 		// callback when the scaler reports its end.
@@ -68,6 +75,20 @@ func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *w
 		return s.admitScheduledRun(ctx, change.Fire)
 	}
 	return nil, err
+}
+
+// checkKeepFinished returns why a cancellation that must not delete its run cannot be proposed, or nil.
+func (s *Service) checkKeepFinished(cancel *wire.JobCancel) (refusal *wire.OpResult) {
+	if !cancel.GetKeepFinished() {
+		return nil
+	}
+	if _, run := s.lookupCatalogAndRun(cancel.GetId()); run.GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
+		return refusalf(wire.Code_CODE_CONFLICT, jobfsm.DetailAlreadyFinished)
+	}
+	if s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionKeepFinished {
+		return refusalf(wire.Code_CODE_UNAVAILABLE, "a queue node runs an older release; finish the upgrade of the queue")
+	}
+	return nil
 }
 
 // admitRunSubmission checks a caller's request to start a run, and prepares it for the Raft log. It returns

@@ -88,7 +88,8 @@ func (s *Server) Change(
 // roleOfJobChange returns the only role that may request change, or "" if none may.
 func roleOfJobChange(change *wire.JobChange) string {
 	switch change.GetChange().(type) {
-	case *wire.JobChange_Submit, *wire.JobChange_Cancel, *wire.JobChange_Put, *wire.JobChange_Drop:
+	case *wire.JobChange_Submit, *wire.JobChange_Cancel, *wire.JobChange_CancelUnfinished, *wire.JobChange_Put,
+		*wire.JobChange_Drop:
 		return RoleEdge
 	case *wire.JobChange_Begin, *wire.JobChange_Report, *wire.JobChange_Configure, *wire.JobChange_Fire:
 		return RoleScaler

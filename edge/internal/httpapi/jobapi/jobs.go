@@ -58,23 +58,27 @@ func Register(api *httpapi.API, routes Routes) {
 			routes.listRuns(w, r, info, ref.resolved)
 		}
 	})
-	api.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-		jobName, ok := routes.checkName(w, r, info)
-		if !ok {
-			return
-		}
-		id, err := callid.Parse(info.Params[0])
-		switch {
-		case err != nil:
-			httpapi.Refuse(w, validate.NotFound()) // no run has such an id
-		case r.Method == http.MethodDelete:
-			routes.cancelRun(w, r, info, jobName, id)
-		default:
-			routes.serveRunStatus(w, r, info, jobName, id)
-		}
-	})
+	api.Handle(route.JobRun, routes.serveRun)
+	api.Handle(route.JobCancel, routes.serveRun)
 	api.Handle(route.JobsStatus, routes.serveJobsStatus)
 	routes.registerScheduleRoutes()
+}
+
+// serveRun serves the routes of one run.
+func (j Routes) serveRun(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+	jobName, ok := j.checkName(w, r, info)
+	if !ok {
+		return
+	}
+	id, err := callid.Parse(info.Params[0])
+	switch {
+	case err != nil:
+		httpapi.Refuse(w, validate.NotFound()) // no run has such an id
+	case info.Family == route.JobCancel || r.Method == http.MethodDelete:
+		j.cancelRun(w, r, info, jobName, id)
+	default:
+		j.serveRunStatus(w, r, info, jobName, id)
+	}
 }
 
 // readJSONBody reads a JSON request body. On failure it writes the error response, which may quote example,
@@ -211,15 +215,17 @@ func changeProblems(ifUnknown string) httpapi.QueueProblems {
 	return httpapi.QueueProblems{Unknown: unknown}
 }
 
+// cancelRun cancels a run. If the run has finished, DELETE deletes it, as in SlimFaas for .NET, and /cancel refuses.
 func (j Routes) cancelRun(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, jobName string, id callid.ID,
 ) {
 	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
-	result, err := j.applyChange(r, &wire.JobChange{
-		Change: &wire.JobChange_Cancel{
-			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor},
-		},
-	})
+	cancel := &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: neighbor}
+	change, refused := &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: cancel}}, "The run was not deleted: "
+	if info.Family == route.JobCancel {
+		change.Change, refused = &wire.JobChange_CancelUnfinished{CancelUnfinished: cancel}, "The run was not cancelled: "
+	}
+	result, err := j.applyChange(r, change)
 	switch {
 	case err != nil:
 		j.writeUnconfirmedDeletion(w, err)
@@ -228,7 +234,7 @@ func (j Routes) cancelRun(
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		httpapi.Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
-		problem.Write(w, problem.FromCode(result.GetCode(), "The run was not deleted: "+result.GetDetail()+"."))
+		problem.Write(w, problem.FromCode(result.GetCode(), refused+result.GetDetail()+"."))
 	default:
 		w.WriteHeader(http.StatusOK)
 	}

@@ -244,9 +244,18 @@ sections:
     problems: [bad-request, not-found, caller-limit, unavailable]
     example: |
       curl "http://127.0.0.1:30031/job/report/$id?wait=30s"
+  - route: POST /job/{job}/{runId}/cancel
+    id: cancelJobRun
+    summary: Cancel a job run
+    text: >-
+      Cancels a queued run, or sends a running one SIGTERM. The run keeps its record and its output. A run that has
+      finished gets 409.
+    responses:
+      200: {text: "The run is cancelled, or is being stopped."}
+    problems: [bad-request, not-found, conflict, unavailable, outcome-unknown]
   - route: DELETE /job/{job}/{runId}
     id: deleteJobRun
-    summary: Cancel a job run
+    summary: Cancel or delete a job run
     text: Cancels a queued or running run. If the run has finished, its record is deleted.
     responses:
       200: {text: The run is cancelled or deleted.}

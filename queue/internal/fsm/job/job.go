@@ -39,11 +39,14 @@ const VersionCallbackAttributes = 3
 // unchanged, but would drop it as leaders.
 const VersionNamespaces = 4
 
+// VersionKeepFinished is the first version in which a cancellation may leave a finished run alone.
+const VersionKeepFinished = 5
+
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
 var Kind = fsm.Kind{
 	Number:  1,
 	Name:    "job",
-	Version: VersionNamespaces,
+	Version: VersionKeepFinished,
 	New:     func() fsm.KindState { return newState() },
 }
 
@@ -321,12 +324,17 @@ func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 // DetailCancelledWhileQueued is the Detail of a run that was cancelled before it began.
 const DetailCancelledWhileQueued = "cancelled before it began"
 
+// DetailAlreadyFinished is the Detail of the refusal to cancel a finished run.
+const DetailAlreadyFinished = "it has already finished"
+
 // cancelRun cancels a queued run, asks the scaler to stop an active run, or deletes a finished run.
 func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 	run := s.findRun(c.GetId())
 	switch {
 	case run == nil:
 		return unknownRunResult
+	case isFinished(run) && c.GetKeepFinished():
+		return fsm.Result{Code: fsm.Conflict, Detail: DetailAlreadyFinished}
 	case isFinished(run):
 		j := s.getOrCreateJob(run.GetJob())
 		if i, found := searchRun(j.Finished, run); found {
