@@ -143,6 +143,7 @@ func (c *config) setOrchestrator(options *app.Options) error {
 		Namespaces:   c.Orchestrator.Namespaces,
 		ServicePorts: options.ServicePorts,
 		Jobs:         parseJobsSetting(c.Orchestrator.Jobs, options.Log),
+		JobProblems:  jobsSettingProblems(c.Orchestrator.Jobs),
 		Log:          options.Log,
 	})
 	if err != nil {

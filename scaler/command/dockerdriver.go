@@ -115,6 +115,8 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		StateDir: cfg.Docker.Dir,
 		Jobs:     parseJobsSetting(cfg.Shared.Jobs, log),
 		Log:      log,
+
+		JobProblems: jobsSettingProblems(cfg.Shared.Jobs),
 	}
 	if len(cfg.Shared.Namespaces) == 1 {
 		options.Namespace = cfg.Shared.Namespaces[0]
@@ -123,6 +125,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	if err != nil {
 		return err
 	}
+	defer context.AfterFunc(ctx, driver.NoteStopSignal)()
 	serve := func(ctx context.Context) error { return driver.Serve(ctx, token) }
 	if childArgs != nil {
 		return serveWithChild(ctx, childArgs, publishedPortsEnv(ctx, driver, log), serve)

@@ -51,6 +51,9 @@ type LocalRunStart struct {
 	// Run is the specification of what to execute: the arguments, image, variables and limits, as a JSON
 	// job.Run.
 	Run json.RawMessage `json:"run"`
+	// PriorAttempts is how many attempts the run had before it was interrupted. LocalRun.Attempts includes them, and
+	// the BackoffLimit in Run is already lower by as many.
+	PriorAttempts int `json:"priorAttempts,omitempty"`
 }
 
 // LocalRun is the current state of one run.
@@ -62,6 +65,8 @@ type LocalRun struct {
 	Attempts int    `json:"attempts"`         // attempts started so far
 	Detail   string `json:"detail,omitempty"` // tells users why it failed or what it is waiting for
 	ExitCode int    `json:"exitCode"`         // of the last finished attempt; 128+n if killed by signal n
+	// Interrupted means that the run has failed because it was stopped. The scaler starts it again if it has a retry.
+	Interrupted bool `json:"interrupted,omitempty"`
 	// NoImage is set if the run's image is currently unavailable. Detail has the reason.
 	NoImage bool   `json:"noImage,omitempty"`
 	Host    string `json:"host,omitempty"` // its address while it runs; empty if it has none of its own
@@ -80,6 +85,15 @@ type LocalRun struct {
 
 // Ended reports whether the last attempt has ended.
 func (r LocalRun) Ended() bool { return r.EndedUnixMs > 0 }
+
+// AsInterrupted returns the result of a run that is stopped now. It has failed whatever its exit code is, because many
+// programs exit with 0 on SIGTERM.
+func (r LocalRun) AsInterrupted(nowUnixMs int64) LocalRun {
+	r.State, r.Interrupted, r.EndedUnixMs = LocalRunFailed, true, nowUnixMs
+	r.Detail = "it was interrupted, because SlimFaas or its project was stopped"
+	r.Host, r.Addresses, r.Arriving = "", "", false
+	return r
+}
 
 // MaxLocalRunOutputBytes bounds LocalRun.Output, in bytes.
 const MaxLocalRunOutputBytes = 8 << 10

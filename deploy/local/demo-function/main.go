@@ -116,6 +116,7 @@ func allocateMemory(megabytes string) []byte {
 //   - an integer n prints the nth Fibonacci number
 //   - "echo" prints args
 //   - "fail" returns args as an error
+//   - "work" runs until SIGTERM, takes the duration in args to save its work, and exits with 0
 //
 // For any other command, isJob is false.
 func runJob(command string, args []string) (isJob bool, err error) {
@@ -131,6 +132,17 @@ func runJob(command string, args []string) (isJob bool, err error) {
 		fmt.Println(strings.Join(args, " "))
 	case command == "fail":
 		return true, errors.New(strings.Join(args, " "))
+	case command == "work":
+		timeToSave, err := time.ParseDuration(strings.Join(args, ""))
+		if err != nil {
+			return true, err
+		}
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		defer stop()
+		fmt.Println("working")
+		<-ctx.Done()
+		time.Sleep(timeToSave)
+		fmt.Println("saved")
 	default:
 		return false, nil
 	}

@@ -22,15 +22,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// cleanupTimeout bounds the removal of containers at shutdown. It is below the 10 seconds after which
-// Compose, by default, kills this process (the Docker agent).
-const cleanupTimeout = 8 * time.Second
+const (
+	// removalTime is kept back from the agent's own stop timeout, to save the results of runs and remove containers.
+	removalTime = 2 * time.Second
+	// cleanupTimeout bounds the requests to the engine at shutdown, apart from the wait for interrupted runs.
+	cleanupTimeout = 8 * time.Second
+)
+
+// NoteStopSignal tells the agent when its container's stop timeout has begun.
+func (d *Driver) NoteStopSignal() { d.runs.NoteStopSignal() }
 
 // cleanUpOnExit saves the agent's state after Driver.Run has returned, and may remove the containers that the
 // agent created: clones (extra replicas of a function) and job runs.
 //
 // Compose stops the scalers before the agent, so if no scaler is connected, the whole installation is
-// shutting down. The containers are then removed, and unfinished runs start again next time. Otherwise only
+// shutting down. Unfinished runs are then interrupted, and the containers are removed. Otherwise only
 // the agent is being replaced, and its successor adopts the containers.
 func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	d.saveState(time.Now().Add(-engine.ShutdownWindow))
@@ -49,29 +55,61 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	if err != nil {
 		return err
 	}
-	hasSavedResult, err := d.runs.SaveResults()
-	if err != nil {
-		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
-	}
-	runs = slices.DeleteFunc(runs, func(run container.Summary) bool {
-		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return hasSavedResult[name[1:]] })
-	})
+	isForeign := func(c container.Summary) bool { return !label.InNamespace(c.Labels, d.opts.Namespace) }
+	clones, runs = slices.DeleteFunc(clones, isForeign), slices.DeleteFunc(runs, isForeign)
 	if len(runs) > 0 && d.hasSuccessor(ctx) {
 		// The other runs start again, because one that calls SlimFaas would use up its retries in the meantime.
-		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !d.allowsRetry(ctx, run.ID) })
+		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !d.hasRetryLeft(ctx, run.ID) })
 	}
-	var idsToRemove []string
-	for _, c := range append(clones, runs...) {
-		if label.InNamespace(c.Labels, d.opts.Namespace) {
-			idsToRemove = append(idsToRemove, c.ID)
-		}
-	}
-	removedCount, err := removeContainers(ctx, d.engine, idsToRemove)
+	var removedClones int
+	var cloneErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { removedClones, cloneErr = removeContainers(ctx, d.engine, idsOf(clones)) })
+	removedRuns, err := d.interruptAndRemove(runs, d.ownStopTimeout(ctx)-removalTime)
+	wg.Wait()
+	removedCount, err := removedClones+removedRuns, errors.Join(cloneErr, err)
 	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
 	if err != nil {
 		return fmt.Errorf("some clones were not removed; run `scaler docker-driver sweep`: %w", err)
 	}
 	return nil
+}
+
+// interruptAndRemove gives the unfinished runs until stopTimeout after the agent's stop signal to exit, saves the
+// results of all runs, and removes their containers.
+func (d *Driver) interruptAndRemove(runs []container.Summary, stopTimeout time.Duration) (removedCount int, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), max(stopTimeout, 0)+cleanupTimeout)
+	defer cancel()
+	d.runs.Interrupt(ctx, idsOf(slices.DeleteFunc(slices.Clone(runs), hasExited)), stopTimeout)
+	hasSavedResult, err := d.runs.SaveResults()
+	if err != nil {
+		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
+	}
+	return removeContainers(ctx, d.engine, idsOf(slices.DeleteFunc(runs, func(run container.Summary) bool {
+		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return hasSavedResult[name[1:]] })
+	})))
+}
+
+func idsOf(containers []container.Summary) (ids []string) {
+	for _, c := range containers {
+		ids = append(ids, c.ID)
+	}
+	return ids
+}
+
+// ownStopTimeout returns how long after its stop signal the engine kills the agent's container.
+func (d *Driver) ownStopTimeout(ctx context.Context) time.Duration {
+	d.mu.Lock()
+	id := d.ownContainerID
+	d.mu.Unlock()
+	if id == "" {
+		return compose.DefaultStopTimeout
+	}
+	c, err := d.engine.InspectContainer(ctx, id)
+	if err != nil || c == nil || c.Config.StopTimeout == nil || *c.Config.StopTimeout < 0 {
+		return compose.DefaultStopTimeout
+	}
+	return time.Duration(*c.Config.StopTimeout) * time.Second
 }
 
 // hasSuccessor reports whether Compose is replacing the agent's container. Compose creates the new one first, under a
@@ -86,10 +124,11 @@ func (d *Driver) hasSuccessor(ctx context.Context) bool {
 	})
 }
 
-// allowsRetry reports whether the run in a container is known to have a BackoffLimit above 0.
-func (d *Driver) allowsRetry(ctx context.Context, id string) bool {
+// hasRetryLeft reports whether the run in a container is known not to be in its last attempt.
+func (d *Driver) hasRetryLeft(ctx context.Context, id string) bool {
 	c, err := d.engine.InspectContainer(ctx, id)
-	return err == nil && c != nil && c.HostConfig.RestartPolicy.IsOnFailure()
+	return err == nil && c != nil && c.HostConfig.RestartPolicy.IsOnFailure() &&
+		c.RestartCount < c.HostConfig.RestartPolicy.MaximumRetryCount
 }
 
 // hasExited reports whether a run's container has exited. Such a container is kept unless its result has been

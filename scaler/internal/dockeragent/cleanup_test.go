@@ -33,7 +33,7 @@ func TestRunWithoutRetriesIsLeftToTheAgentsSuccessor(t *testing.T) {
 				fmt.Fprintf(w, `[{"Id": "other", "Names": ["/%s"], "State": "created"}]`, c.otherContainer)
 			case strings.HasSuffix(r.URL.Path, "/run/json"):
 				fmt.Fprintf(w, `{"Id": "run", "State": {}, "Config": {}, "NetworkSettings": {},
-					"HostConfig": {"RestartPolicy": {"Name": %q}}}`, c.restartPolicy)
+					"HostConfig": {"RestartPolicy": {"Name": %q, "MaximumRetryCount": 1}}}`, c.restartPolicy)
 			default:
 				fmt.Fprint(w, "[]")
 			}

@@ -56,7 +56,9 @@ type Options struct {
 	StateDir string
 	// Jobs are the configured jobs, in addition to those defined by containers.
 	Jobs job.Configurations
-	Log  *slog.Logger
+	// JobProblems says what is ignored of the setting that Jobs come from.
+	JobProblems []string
+	Log         *slog.Logger
 }
 
 // Driver runs the functions of one engine. It implements localapi.Backend.
@@ -172,6 +174,8 @@ func New(o Options) (*Driver, error) {
 		StateDir:  o.StateDir,
 		Namespace: o.Namespace,
 		Jobs:      o.Jobs,
+
+		JobProblems: o.JobProblems,
 	})
 	return d, nil
 }

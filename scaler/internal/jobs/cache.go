@@ -20,6 +20,8 @@ type orchestratorCache struct {
 	runs              map[string]orchestrator.Run
 	jobsVersion       uint64 // incremented whenever jobs changes
 	unavailableReason string // why the orchestrator cannot run jobs, for users
+	// cancelledRuns holds the last state of the runs that are being cancelled, even after their deletion.
+	cancelledRuns map[string]orchestrator.Run
 }
 
 var _ orchestrator.RunSink = (*orchestratorCache)(nil)
@@ -68,7 +70,36 @@ func (c *orchestratorCache) JobDeleted(name string) {
 
 // RunChanged implements orchestrator.RunSink.
 func (c *orchestratorCache) RunChanged(run orchestrator.Run) {
-	c.update(func() { c.runs[run.Name] = run })
+	c.update(func() {
+		c.runs[run.Name] = run
+		if _, isCancelled := c.cancelledRuns[run.Name]; isCancelled && !run.IsDeleted {
+			c.cancelledRuns[run.Name] = run
+		}
+	})
+}
+
+// keepCancelled makes the cache keep the last state of those runs that are being cancelled, and of no others.
+func (c *orchestratorCache) keepCancelled(runs []Run) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	kept := map[string]orchestrator.Run{}
+	for _, run := range runs {
+		if !run.CancelRequested || run.HasEnded {
+			continue
+		}
+		kept[run.Name] = c.cancelledRuns[run.Name]
+		if current, exists := c.runs[run.Name]; exists && !current.IsDeleted {
+			kept[run.Name] = current
+		}
+	}
+	c.cancelledRuns = kept
+}
+
+// lastStateOf returns the last state of a run that was passed to keepCancelled. It is zero if none was seen.
+func (c *orchestratorCache) lastStateOf(name string) orchestrator.Run {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cancelledRuns[name]
 }
 
 // RunDeleted implements orchestrator.RunSink.

@@ -108,7 +108,8 @@ type leaderTerm struct {
 	sentJobsVersion       uint64 // the cache's jobsVersion that was last sent to the queue
 	sentUnavailableReason string // the cache's unavailableReason that was last sent to the queue
 	lastWaitReasons       map[string]string
-	vanishedRuns          map[string]bool      // by name: started runs that the orchestrator lacked in the last pass
+	vanishedRuns          map[string]bool      // by name: started runs that the last pass has started again
+	missingSince          map[string]time.Time // see PlanInput
 	waits                 []*wire.JobWait      // as of the last pass, for the queue
 	runSpecs              map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
 	knownDependencies     map[[16]byte]int     // by queued run: how many of its dependencies have existed at one time
@@ -228,6 +229,8 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		_, isListed := t.runSpecs[id]
 		return !isListed
 	})
+	t.cache.keepCancelled(input.Runs)
+	input.MissingSince = t.trackMissingRuns(input)
 	plan := NewPlan(input)
 	for function, name := range plan.Dependencies {
 		plan.Dependencies[function] = t.listedName(jobs, name)
@@ -422,6 +425,7 @@ func decodeRun(run *wire.JobRun, cachedSpecs map[[16]byte]job.Run) (Run, error) 
 		Job:             run.GetJob(),
 		CancelRequested: run.GetCancel(),
 		HasStarted:      run.GetBegunUnixMs() > 0,
+		Attempts:        int(run.GetAttempts()),
 		EndedAt:         time.UnixMilli(run.GetEndedUnixMs()),
 	}
 	decoded.HasEnded = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
@@ -449,7 +453,19 @@ func (t *leaderTerm) logWaitReasons(waitReasons map[string]string) {
 	t.lastWaitReasons = waitReasons
 }
 
-// logVanishedRuns warns once of each run that had started, and starts again because something has deleted it.
+// trackMissingRuns returns PlanInput.MissingSince.
+func (t *leaderTerm) trackMissingRuns(input PlanInput) map[string]time.Time {
+	missingSince := map[string]time.Time{}
+	for _, run := range input.Runs {
+		if _, exists := input.ObservedRuns[run.Name]; !exists && run.HasStarted && !run.HasEnded {
+			missingSince[run.Name] = cmp.Or(t.missingSince[run.Name], input.Now)
+		}
+	}
+	t.missingSince = missingSince
+	return missingSince
+}
+
+// logVanishedRuns warns once of each run that had started, and starts again because it was stopped or deleted.
 func (t *leaderTerm) logVanishedRuns(jobs map[string]orchestrator.Job, missing []Run) {
 	var suggest wire.Suggester
 	if namespace := t.jobScope().GetOwn(); namespace != "" {
@@ -459,7 +475,7 @@ func (t *leaderTerm) logVanishedRuns(jobs map[string]orchestrator.Job, missing [
 	for _, run := range missing {
 		vanished[run.Name] = run.HasStarted
 		if run.HasStarted && !t.vanishedRuns[run.Name] {
-			t.Log.Warn("a started run was deleted outside SlimFaas, and starts again", "run", run.Name,
+			t.Log.Warn("a run was interrupted or deleted, and starts again because it has a retry left", "run", run.Name,
 				"cancel_with", suggest.Line("jobs rm", t.listedName(jobs, run.Job), uuid.UUID(run.ID).String()))
 		}
 	}

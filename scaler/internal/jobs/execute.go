@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"slices"
 	"uuid"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -27,8 +28,12 @@ func (t *leaderTerm) executePlan(
 		}
 		addReport(newRunReport(queueRecords[observed.Name], observed, state))
 	}
+	for _, run := range plan.ToMarkInterrupted {
+		lost := orchestrator.Run{Detail: "it was interrupted: its process, container or Job is gone"}
+		addReport(newRunReport(queueRecords[run.Name], lost, wire.JobRunState_JOB_RUN_STATE_FAILED))
+	}
 	for _, run := range plan.ToMarkCancelled {
-		lastObserved := input.ObservedRuns[run.Name]
+		lastObserved := t.cache.lastStateOf(run.Name)
 		lastObserved.Detail = "cancelled"
 		addReport(newRunReport(queueRecords[run.Name], lastObserved, wire.JobRunState_JOB_RUN_STATE_CANCELLED))
 	}
@@ -44,8 +49,9 @@ func (t *leaderTerm) executePlan(
 	}
 	for name, observed := range input.ObservedRuns {
 		record := queueRecords[name]
-		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || observed.Phase.IsTerminal() ||
-			observed.ImageUnavailable {
+		// The queue must know the attempts of an interrupted run before the orchestrator forgets them.
+		goesOn := !observed.Phase.IsTerminal() || (observed.Interrupted && slices.Contains(plan.ToRemove, name))
+		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || !goesOn || observed.ImageUnavailable {
 			continue
 		}
 		progress := newRunReport(record, observed, wire.JobRunState_JOB_RUN_STATE_BEGUN)
@@ -116,6 +122,7 @@ func newRunReport(record *wire.JobRun, observed orchestrator.Run, state wire.Job
 // startRun asks the orchestrator to start a run that the queue has marked as begun. A run that can never
 // start is reported as failed.
 func (t *leaderTerm) startRun(ctx context.Context, epoch uint64, run Run) {
+	run.Spec.BackoffLimit -= run.usedAttempts()
 	t.sendRunRequest(ctx, run.Name, "start", func(ctx context.Context) error {
 		err := t.Runner.StartRun(ctx, orchestrator.RunRequest{
 			Name:  run.Name,
@@ -123,6 +130,8 @@ func (t *leaderTerm) startRun(ctx context.Context, epoch uint64, run Run) {
 			ID:    uuid.UUID(run.ID).String(),
 			Spec:  run.Spec,
 			Epoch: epoch,
+
+			PriorAttempts: run.usedAttempts(),
 		})
 		t.recordStartError(run.Name, err)
 		if !errors.Is(err, orchestrator.ErrRefused) && !errors.Is(err, orchestrator.ErrNotFound) {

@@ -23,6 +23,7 @@ type Run struct {
 	SpecMissing     bool // the queue's response had no space for Spec
 	HasBegun        bool // marked as begun in the queue; holds a concurrency slot until it ends
 	HasStarted      bool // the queue has the start time of its first attempt
+	Attempts        int  // those that the queue knows of
 	HasEnded        bool // marked as ended in the queue
 	EndedAt         time.Time
 	CancelRequested bool
@@ -41,6 +42,8 @@ type PlanInput struct {
 	IsFunctionReady func(function, job string) bool
 	// ImageBackoffs holds the images that recently failed to pull.
 	ImageBackoffs map[string]ImageBackoff
+	// MissingSince holds, by name, since when the orchestrator has lacked a run that had started.
+	MissingSince map[string]time.Time
 }
 
 // ImageBackoff is the retry state of an image that could not be pulled.
@@ -55,6 +58,7 @@ type Plan struct {
 	ToMarkBegunAndStart []Run              // queued runs that may start now
 	ToRetryStart        []Run              // begun in the queue, but unknown to the orchestrator
 	ToMarkEnded         []orchestrator.Run // ended in the orchestrator
+	ToMarkInterrupted   []Run              // lost by the orchestrator, and without a retry
 	ToMarkCancelled     []Run              // cancelled and no longer running
 	ToRequeue           []Run              // image unavailable: release their slots
 	ToRemove            []string           // stop and remove from the orchestrator
@@ -127,12 +131,14 @@ func (p *Plan) planBegunRun(in PlanInput, run Run) {
 		p.ToMarkCancelled = append(p.ToMarkCancelled, run)
 	case run.CancelRequested:
 		p.ToRemove = append(p.ToRemove, run.Name)
-	case !exists && run.SpecMissing:
+	case run.SpecMissing && (!exists || observed.Interrupted):
 		// A later response will include Spec, once the earlier runs have been read.
 	case !exists && run.HasStarted:
 		p.planInterruptedRun(in, run)
 	case !exists:
 		p.ToRetryStart = append(p.ToRetryStart, run)
+	case observed.Interrupted && observed.Attempts <= run.Spec.BackoffLimit:
+		p.ToRemove = append(p.ToRemove, run.Name) // planInterruptedRun then starts it again
 	case observed.Phase.IsTerminal():
 		p.ToMarkEnded = append(p.ToMarkEnded, observed)
 	case observed.ImageUnavailable:
@@ -142,9 +148,30 @@ func (p *Plan) planBegunRun(in PlanInput, run Run) {
 
 const reasonJobMissing = "the job's configuration no longer exists"
 
-// planInterruptedRun starts a run again that the orchestrator has lost, once its job exists and its dependencies are
-// ready. Until then they are not in use, or an exclusive group and the run could wait for each other.
+// maxWatchLag is how long a run must be missing before it fails. The watch of a new leader may be behind that of the
+// leader that saw the run start.
+const maxWatchLag = 3 * time.Second
+
+// usedAttempts returns how many attempts count against the BackoffLimit of a run that the orchestrator does not have.
+func (r Run) usedAttempts() int {
+	if !r.HasStarted {
+		return 0
+	}
+	return max(r.Attempts, 1)
+}
+
+// planInterruptedRun plans for a run that the orchestrator has lost, so that its last attempt has failed. If it has a
+// retry, it starts again once its job exists and its dependencies are ready. Until then they are not in use, or an
+// exclusive group and the run could wait for each other.
 func (p *Plan) planInterruptedRun(in PlanInput, run Run) {
+	if run.usedAttempts() > run.Spec.BackoffLimit {
+		if failAt := in.MissingSince[run.Name].Add(maxWatchLag); in.Now.Before(failAt) {
+			p.recheckAt(failAt)
+		} else {
+			p.ToMarkInterrupted = append(p.ToMarkInterrupted, run)
+		}
+		return
+	}
 	if _, isConfigured := in.Jobs[run.Job]; !isConfigured {
 		p.WaitReasons[run.Name] = reasonJobMissing
 		return

@@ -189,6 +189,7 @@ func TestInterruptedRunWaitsForItsJobAndDependencies(t *testing.T) {
 		run := withDependencies(begunRun("a"), c.dependency)
 		run.Job = c.job
 		run.HasStarted = true
+		run.Spec.BackoffLimit = 1
 		run.CancelRequested = c.isCancelled
 		plan := NewPlan(PlanInput{
 			Runs:            []Run{run},

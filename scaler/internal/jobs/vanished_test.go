@@ -43,7 +43,7 @@ func TestVanishedRunStartsAgainWithOneWarning(t *testing.T) {
 				Job:         "report",
 				State:       wire.JobRunState_JOB_RUN_STATE_BEGUN,
 				BegunUnixMs: begunUnixMs,
-				Request:     []byte("{}"),
+				Request:     []byte(`{"BackoffLimit":1}`),
 			}
 			var log strings.Builder
 			runner := &unreachableRunner{}

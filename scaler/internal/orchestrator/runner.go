@@ -19,8 +19,9 @@ type Runner interface {
 	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable, ErrRetryLater or ErrRefused (retrying
 	// would not help).
 	StartRun(ctx context.Context, request RunRequest) error
-	// DeleteRun stops a run if it is still running, and deletes it. Deleting an unknown run succeeds. epoch
-	// is the fencing token of the requesting leader.
+	// DeleteRun stops a run if it is still running, and deletes it. The last state that WatchRuns sends before the
+	// deletion has the run's Output. Deleting an unknown run succeeds. epoch is the fencing token of the requesting
+	// leader.
 	DeleteRun(ctx context.Context, name string, epoch uint64) error
 	// CopyRunOutput copies the lines that options selects from a run's output to w.
 	CopyRunOutput(ctx context.Context, w io.Writer, name string, options logquery.Options) error
@@ -81,6 +82,9 @@ type RunRequest struct {
 	ID    string // the ID that the queue gave the run; drivers store it in a label
 	Spec  job.Run
 	Epoch uint64 // fencing token of the requesting leader; refused if lower than one seen before
+	// PriorAttempts is how many attempts the run had before it was interrupted. Run.Attempts includes them, and
+	// Spec.BackoffLimit is already lower by as many.
+	PriorAttempts int
 }
 
 // RunPhase is the lifecycle state of a run.
@@ -107,6 +111,8 @@ type Run struct {
 	Attempts int    // attempts started so far
 	ExitCode int    // of the last attempt that ended
 	Detail   string // human-readable reason why it failed or is waiting
+	// Interrupted means that the run has failed because its platform stopped it, and may have retries left.
+	Interrupted bool
 	// ImageUnavailable means that the image is currently unavailable. Detail says why.
 	ImageUnavailable   bool
 	Host               string // address while it runs; empty if it is the node's address or not yet known

@@ -136,6 +136,7 @@ func (r *Report) checkDocument(ctx context.Context, root *yaml.Node, source Sour
 		r.checkNestedAnnotations(root, "")
 		r.checkKubernetesObject(root)
 	}
+	r.checkJobsSettings(root)
 }
 
 // isLocalManifest reports whether a document declares functions, jobs or processes. In the chart's values, jobs is

@@ -101,8 +101,8 @@ const (
 	jobAbsent                   // the run waits until the job is added again
 )
 
-// Remove removes jobs and returns when their processes have exited. An interrupted run starts over when its
-// job is added again.
+// Remove removes jobs and returns when their processes have exited. Their runs fail as interrupted, and the
+// scaler starts those that have a retry when their job is added again.
 func (r *Runner) Remove(names []string) {
 	r.mu.Lock()
 	var stoppingRuns []*run
@@ -135,20 +135,4 @@ func (r *Runner) isStoppingForRemoval(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return rn.jobPresence == jobBeingRemoved && r.runs[rn.name] == rn && !r.runStates.Run(rn.name).Ended()
-}
-
-// suspendIfInterrupted returns a run to the pending state if it was stopped because its job was removed or
-// the stack is stopping, and reports whether it did.
-func (r *Runner) suspendIfInterrupted(rn *run) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	// deleteAfterExit means that the scaler has dropped the run, so it must not start again.
-	if rn.deleteAfterExit || (rn.jobPresence != jobBeingRemoved && !r.stopping) {
-		return false
-	}
-	// startIfJobPresent marks the run as pending, and starts it only if its job has been added again
-	// meanwhile.
-	rn.stopCh = make(chan struct{})
-	r.startIfJobPresent(rn, r.runStates.Run(rn.name))
-	return true
 }

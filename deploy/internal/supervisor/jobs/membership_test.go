@@ -1,6 +1,9 @@
 package jobs
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -10,37 +13,46 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
+func TestRemovingAJobInterruptsItsRun(t *testing.T) {
 	t.Parallel()
-	// startScriptRun defines a job named "script" with the given shell command, and starts one run
-	// (execution) of it, here named "leaves".
-	r, waitForState := startScriptRun(t, "leaves", "trap 'exit 3' TERM; while :; do sleep 0.05; done", job.Request{})
-	waitForState(wire.LocalRunRunning)
+	begunFile := filepath.Join(t.TempDir(), "begun")
+	r, waitForState := startScriptRun(t, "leaves", `trap 'echo saved; exit 0' TERM; (: >"$1"; exec sleep 600) & wait`,
+		job.Request{Args: []string{begunFile}})
+	testkit.Eventually(t, testkit.Deadline, "the script has begun", func() bool { return os.Remove(begunFile) == nil })
 	script := r.jobs["script"]
 	r.Remove([]string{"script"})
-	if run := waitForState(wire.LocalRunPending); run.EndedUnixMs != 0 || run.Detail == "" {
-		t.Errorf("without its job the run is %+v", run)
+	if run := waitForState(wire.LocalRunFailed); !run.Interrupted || run.Attempts != 1 || run.Output != "saved\n" {
+		t.Errorf("run = %+v, want one interrupted attempt with its output, although it exited with 0", run)
+	}
+	if err := r.DropRun("leaves", 5); err != nil {
+		t.Fatal(err)
 	}
 	script.Command = []string{"true"}
 	if err := r.Add([]manifest.Job{script}); err != nil {
 		t.Fatal(err)
 	}
-	// The attempt that the removal interrupted does not count.
-	if run := waitForState(wire.LocalRunSucceeded); run.Attempts != 1 {
-		t.Errorf("the run has ended as %+v", run)
+	request := newStartRequest(t, script.Configuration, "leaves", job.Request{})
+	request.PriorAttempts = 1
+	if _, err := r.StartRun(request); err != nil {
+		t.Fatal(err)
+	}
+	if run := waitForState(wire.LocalRunSucceeded); run.Attempts != 2 {
+		t.Errorf("Attempts after the second start = %d, want 2", run.Attempts)
 	}
 	if err := r.Add([]manifest.Job{script}); err == nil {
 		t.Error("a job was added twice")
 	}
 }
 
-func TestInterruptedRunWithDependenciesIsLeftToTheScaler(t *testing.T) {
+func TestWaitingRunWithDependenciesIsLeftToTheScaler(t *testing.T) {
 	t.Parallel()
-	r, waitForState := startScriptRun(t, "needs-db", "sleep 60", job.Request{DependsOn: []string{"db"}})
-	waitForState(wire.LocalRunRunning)
+	r, waitForState := startScriptRun(t, "before-db", "true", job.Request{})
+	waitForState(wire.LocalRunSucceeded)
 	script := r.jobs["script"]
 	r.Remove([]string{"script"})
-	if err := r.Add([]manifest.Job{script}); err != nil {
+	r.opts.AllowUnknownJobs = true
+	_, err := r.StartRun(newStartRequest(t, script.Configuration, "needs-db", job.Request{DependsOn: []string{"db"}}))
+	if err := errors.Join(err, r.Add([]manifest.Job{script})); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.runStates.Run("needs-db").State; got != "" {
@@ -48,18 +60,16 @@ func TestInterruptedRunWithDependenciesIsLeftToTheScaler(t *testing.T) {
 	}
 }
 
-func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
+func TestRunThatIsDroppedBetweenAttemptsKeepsItsOutput(t *testing.T) {
 	t.Parallel()
-	r, waitForState := startScriptRun(t, "dropped-meanwhile", "sleep 60", job.Request{})
-	waitForState(wire.LocalRunRunning)
-	r.Remove([]string{"script"})
-	waitForState(wire.LocalRunPending)
-	// DropRun stops and deletes a run. 1<<40 is the caller's epoch (leadership term), high enough not to be
-	// stale.
-	if err := r.DropRun("dropped-meanwhile", 1<<40); err != nil {
+	r, waitForState := startScriptRun(t, "dropped-meanwhile", "echo failed; exit 3", job.Request{BackoffLimit: new(9)})
+	waitForState(wire.LocalRunRetrying)
+	if err := r.DropRun("dropped-meanwhile", 5); err != nil {
 		t.Fatal(err)
 	}
-	waitForState(wire.LocalEventRunDeleted)
+	if run := waitForState(wire.LocalEventRunDeleted); run.Output != "failed\n" {
+		t.Errorf("Output of the dropped run = %q, want that of its last attempt", run.Output)
+	}
 }
 
 // After a restart of the stack, the queue may request a run before the project that defines the job has been
@@ -84,13 +94,11 @@ func TestRunRequestedBeforeItsJobIsAddedWaits(t *testing.T) {
 	})
 }
 
-// A scaler may still be watching, and would store the result.
-func TestStopGivesAnInterruptedRunNoResult(t *testing.T) {
+func TestAttemptCountsEvenIfTheSupervisorIsKilled(t *testing.T) {
 	t.Parallel()
-	r, waitForState := startScriptRun(t, "stack-stops", "sleep 60", job.Request{})
+	r, waitForState := startScriptRun(t, "stack-dies", "sleep 60", job.Request{})
 	waitForState(wire.LocalRunRunning)
-	r.Stop()
-	if got := r.runStates.Run("stack-stops").State; got != wire.LocalRunPending {
-		t.Errorf("state after Stop = %q, want %q", got, wire.LocalRunPending)
+	if run := New(r.opts, nil).runStates.Run("stack-dies"); !run.Interrupted || run.Attempts != 1 || run.StartedUnixMs == 0 {
+		t.Errorf("the next supervisor finds %+v, want one interrupted attempt", run)
 	}
 }

@@ -1,30 +1,40 @@
 package jobs
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // The result of a run (one execution of a job) is written to a file before it is published to the scaler, and
-// kept until the scaler deletes the run. The scaler passes the result on to the queue, which repeats a run
-// whose result it never received. Without the file, that would happen to a run that finishes while the
-// supervisor is stopping.
+// kept until the scaler deletes the run. The scaler passes the result on to the queue. Without the file, a run that
+// finishes while the supervisor is stopping would count as interrupted.
 
-// publishResult publishes the end of a run. hasOutcome is true if the run succeeded, used up its retries or
-// exceeded its deadline, and false if it was stopped from outside. An outcome is stored first, so that the
-// run is not repeated after a restart.
-func (r *Runner) publishResult(rn *run, hasOutcome bool, update func(*wire.LocalRun)) {
+// saveAsInterrupted stores the result that a run has if the supervisor is killed during its next attempt. The queue
+// may not have learned of that attempt by then, and would repeat it without counting it.
+func (r *Runner) saveAsInterrupted(rn *run) {
+	nowUnixMs := time.Now().UnixMilli()
+	result := r.runStates.Run(rn.name).AsInterrupted(nowUnixMs)
+	result.Attempts++
+	result.StartedUnixMs = cmp.Or(result.StartedUnixMs, nowUnixMs)
+	r.saveResult(result)
+}
+
+func (r *Runner) saveResult(result wire.LocalRun) {
+	if err := r.resultStore.Save(result); err != nil {
+		r.opts.Log.Warn("storing run result failed; the run counts as interrupted if the supervisor stops now",
+			"run", result.Name, "err", err)
+	}
+}
+
+// publishResult stores and publishes the end of a run.
+func (r *Runner) publishResult(rn *run, update func(*wire.LocalRun)) {
 	// Start from a copy of the run's last published state.
 	finished := r.runStates.Run(rn.name)
 	update(&finished)
 	finished.EndedUnixMs = time.Now().UnixMilli()
-	if hasOutcome {
-		if err := r.resultStore.Save(finished); err != nil {
-			r.opts.Log.Warn("storing run result failed; the run is repeated if the supervisor stops now",
-				"run", finished.Name, "err", err)
-		}
-	}
+	r.saveResult(finished)
 	r.updateRun(rn, func(state *wire.LocalRun) { *state = finished })
 	r.mu.Lock()
 	// If the scaler deleted the run in the meantime, the result saved above would otherwise stay on disk.
@@ -47,7 +57,7 @@ func (r *Runner) removeRunFiles(name string) {
 func (r *Runner) loadResults() {
 	results, err := r.resultStore.Read()
 	if err != nil {
-		r.opts.Log.Warn("reading run result failed; the run is repeated unless the queue has its result", "err", err)
+		r.opts.Log.Warn("reading run result failed; the run counts as interrupted unless the queue has its result", "err", err)
 	}
 	for _, result := range results {
 		r.runs[result.Name] = &run{name: result.Name, jobName: result.Job, stopCh: make(chan struct{})}

@@ -122,7 +122,12 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	}
 	rn := &run{name: request.Name, jobName: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
 	r.runs[request.Name] = rn
-	r.startIfJobPresent(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
+	r.startIfJobPresent(rn, wire.LocalRun{
+		Name:     request.Name,
+		ID:       request.ID,
+		Job:      request.Job,
+		Attempts: request.PriorAttempts,
+	})
 	return r.runStates.Run(request.Name), nil
 }
 
@@ -191,14 +196,12 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		defer timer.Stop()
 	}
 	for attempt := 1; ; attempt++ {
-		exitCode, detail, output, stopped := r.runAttempt(j, rn, attempt, deadlineExpired)
+		r.saveAsInterrupted(rn)
+		exitCode, detail, output, stopped := r.runAttempt(j, rn, deadlineExpired)
 		timedOut := isClosed(deadlineExpired) && (stopped || exitCode != 0)
 		// The run has an outcome if it exceeded its deadline, succeeded or used up its retries.
 		hasOutcome := (timedOut && !isClosed(rn.stopCh)) ||
 			(!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit))
-		if !hasOutcome && isClosed(rn.stopCh) && r.suspendIfInterrupted(rn) {
-			return
-		}
 		if hasOutcome || isClosed(rn.stopCh) {
 			r.finishRun(rn, hasOutcome, timedOut, exitCode, detail, output)
 			return
@@ -206,7 +209,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 		retryDelay := backoff.Delay(attempt)
 		r.updateRun(rn, func(published *wire.LocalRun) {
 			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, exitCode,
-				fmt.Sprintf("%s; attempt %d, retrying in %v", detail, attempt, retryDelay)
+				fmt.Sprintf("%s; attempt %d, retrying in %v", detail, published.Attempts, retryDelay)
 		})
 		timer := time.NewTimer(retryDelay)
 		select {
@@ -218,9 +221,8 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 			timedOut = true
 		}
 		timer.Stop()
-		if timedOut {
-			// Exceeding the deadline is an outcome, so both hasOutcome and timedOut are true.
-			r.finishRun(rn, true, true, exitCode, detail, output)
+		if timedOut || isClosed(rn.stopCh) {
+			r.finishRun(rn, timedOut, timedOut, exitCode, detail, output) // exceeding the deadline is an outcome
 			return
 		}
 	}
@@ -229,7 +231,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 // finishRun publishes the result of the last attempt as the result of the run. hasOutcome is false if the run
 // was stopped from outside before it could succeed, use up its retries or exceed its deadline.
 func (r *Runner) finishRun(rn *run, hasOutcome, timedOut bool, exitCode int, detail, output string) {
-	r.publishResult(rn, hasOutcome, func(published *wire.LocalRun) {
+	r.publishResult(rn, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunSucceeded
 		if timedOut {
 			detail = strings.TrimSuffix(job.ReasonDeadlineExceeded+"; "+detail, "; ")
@@ -240,6 +242,9 @@ func (r *Runner) finishRun(rn *run, hasOutcome, timedOut bool, exitCode int, det
 		published.ExitCode = exitCode
 		published.Detail = detail
 		published.Output = output
+		if !hasOutcome {
+			*published = published.AsInterrupted(time.Now().UnixMilli())
+		}
 	})
 }
 
@@ -259,14 +264,14 @@ const defaultGracePeriod = 10 * time.Second
 // process printed, and stopped reports that it was stopped rather than exiting by itself. If no process ran,
 // exitCode is 126 or 127 (it could not start, as in a shell) or 128 (the run was already stopped).
 func (r *Runner) runAttempt(
-	j manifest.Job, rn *run, attempt int, deadlineExpired <-chan struct{},
+	j manifest.Job, rn *run, deadlineExpired <-chan struct{},
 ) (exitCode int, detail, output string, stopped bool) {
 	if isClosed(rn.stopCh) {
 		return 128, "it was stopped before its next attempt", "", true
 	}
 	r.updateRun(rn, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunRunning
-		published.Attempts = attempt
+		published.Attempts++
 		published.Detail = ""
 		if published.StartedUnixMs == 0 {
 			published.StartedUnixMs = time.Now().UnixMilli()

@@ -321,8 +321,6 @@ func TestStartRunRejectsInvalidRequests(t *testing.T) {
 	}
 }
 
-// After a restart, a finished run is remembered and an interrupted one is not, so only the latter is
-// repeated.
 func TestResultsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	// The run named "over" finishes before the restart, and "interrupted" does not.
@@ -335,12 +333,12 @@ func TestResultsSurviveRestart(t *testing.T) {
 	}
 	r.Stop()
 	restarted := New(r.opts, nil)
-	if finished := restarted.runStates.Run("over"); len(restarted.runs) != 1 || restarted.runs["over"] == nil ||
+	if finished := restarted.runStates.Run("over"); !restarted.runStates.Run("interrupted").Interrupted ||
 		finished.State != wire.LocalRunFailed || finished.ExitCode != 3 || finished.Output != "done\n" {
 		t.Fatalf("restored runs: %+v", restarted.runs)
 	}
 	// The epoch 6 is that of a new leader.
-	if err := restarted.DropRun("over", 6); err != nil {
+	if err := errors.Join(restarted.DropRun("over", 6), restarted.DropRun("interrupted", 6)); err != nil {
 		t.Error(err)
 	}
 	resultFiles, err := filepath.Glob(filepath.Join(r.opts.ResultsDir, "*"))

@@ -23,6 +23,8 @@ const (
 	RunID        = "slimfaas.io/run" // the ID that the queue gave the job run
 	JobName      = "slimfaas.io/job" // name of the job
 	Deadline     = "slimfaas.io/active-deadline-seconds"
+	// PriorAttempts is the number of attempts that a run had before it was interrupted and got this container.
+	PriorAttempts = "slimfaas.io/prior-attempts"
 )
 
 // DefaultNamespace applies to a container without the label Namespace.

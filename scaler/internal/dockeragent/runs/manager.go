@@ -13,6 +13,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -50,6 +51,8 @@ type Options struct {
 	StateDir  string // empty if nothing is saved
 	Namespace string
 	Jobs      job.Configurations // in addition to those that containers define
+	// JobProblems says what is ignored of the setting that Jobs come from.
+	JobProblems []string
 }
 
 // Manager runs jobs, and implements localapi.Runs. Each run (one execution of a job) has its own
@@ -64,6 +67,7 @@ type Manager struct {
 	stateDir       string // see runResultsFileName; empty if nothing is saved
 	namespace      string
 	configuredJobs job.Configurations // jobs defined in the settings rather than by a container
+	jobProblems    []string           // see Options
 	agent          Agent
 	syncRequested  notify.Signal
 
@@ -72,12 +76,14 @@ type Manager struct {
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for short engine requests
 
-	uninspectableIDs []string // of templates; only loadJobs uses it
+	resultsMu        sync.Mutex // orders the writes of the results file
+	uninspectableIDs []string   // of templates; only loadJobs uses it
 
 	mu                sync.Mutex // guards the fields below; never held while blocking
 	rootCtx           context.Context
 	engineUnreachable bool // the engine is unreachable; a full sync follows the reconnect
 	shuttingDown      bool
+	stopSignalAt      time.Time // when this process was told to stop; zero if that is unknown
 	jobTemplates      map[string]*Template
 	runs              map[string]*jobRun
 }
@@ -90,6 +96,7 @@ func NewManager(o Options) *Manager {
 		stateDir:        o.StateDir,
 		namespace:       o.Namespace,
 		configuredJobs:  o.Jobs,
+		jobProblems:     o.JobProblems,
 		agent:           o.Agent,
 		publishedState:  ledger.NewRuns(o.Log),
 		initialSyncDone: make(chan struct{}),
@@ -141,6 +148,9 @@ func (r *Manager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	spec, err := t.RunSpec(request.Name, request.ID, r.namespace, project, requested, networks)
 	if err != nil {
 		return refuse(localapi.ErrInvalid, "%v", err)
+	}
+	if request.PriorAttempts > 0 {
+		spec.Options.Config.Labels[label.PriorAttempts] = strconv.Itoa(request.PriorAttempts)
 	}
 	pending := wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job, State: wire.LocalRunPending}
 	r.publishedState.Publish(pending)
@@ -311,6 +321,14 @@ func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
 	}
 	var found []*Template
 	jobs := map[string]wire.LocalJob{} // to publish, by name
+	if len(r.jobProblems) > 0 {
+		jobs[job.SettingName] = wire.LocalJob{
+			Name:      job.SettingName,
+			Namespace: r.namespace,
+			IsIgnored: true,
+			Problems:  r.jobProblems,
+		}
+	}
 	ignore := func(labels map[string]string, containerName, problem string) {
 		name := label.ShortName(labels, containerName)
 		jobs[name] = wire.LocalJob{

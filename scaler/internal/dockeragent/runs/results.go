@@ -3,13 +3,15 @@ package runs
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/ledger"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // runResultsFileName is the file with the results of job runs whose containers were removed at shutdown. The
-// SlimFaas queue, which tracks job runs, may not have received those results yet, and would then start the
-// runs again.
+// SlimFaas queue, which tracks job runs, may not have received those results yet, and would then take the
+// runs for lost.
 const runResultsFileName = "ends.json"
 
 func (r *Manager) resultsFile() ledger.ResultFile {
@@ -23,6 +25,8 @@ func (r *Manager) SaveResults() (savedNames map[string]bool, err error) {
 	if r.stateDir == "" {
 		return savedNames, nil
 	}
+	r.resultsMu.Lock()
+	defer r.resultsMu.Unlock()
 	results := r.publishedState.FinishedRuns()
 	if err := r.resultsFile().Save(results); err != nil {
 		return nil, fmt.Errorf("writing run results: %w", err)
@@ -33,6 +37,18 @@ func (r *Manager) SaveResults() (savedNames map[string]bool, err error) {
 	return savedNames, nil
 }
 
+// forgetInterruption removes the result of an interrupted run from the file. The run may start again under its name,
+// and the next agent must not take the old result for that of the new container.
+func (r *Manager) forgetInterruption(name string) error {
+	if r.stateDir == "" || !r.publishedState.Run(name).Interrupted {
+		return nil
+	}
+	r.resultsMu.Lock()
+	defer r.resultsMu.Unlock()
+	results, _ := r.resultsFile().Read() // what cannot be read is not restored either
+	return r.resultsFile().Save(slices.DeleteFunc(results, func(result wire.LocalRun) bool { return result.Name == name }))
+}
+
 // restoreResults loads the results that were saved at the last shutdown, and publishes them to the scalers. A
 // scaler deletes each of these runs once the queue has recorded its result.
 func (r *Manager) restoreResults() {
@@ -41,7 +57,7 @@ func (r *Manager) restoreResults() {
 	}
 	results, err := r.resultsFile().Read()
 	if err != nil {
-		r.log.Warn("cannot read saved run results; runs whose result the queue lacks will start again", "err", err)
+		r.log.Warn("cannot read saved run results; runs whose result the queue lacks count as interrupted", "err", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -117,13 +117,17 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 	}
 	belongsToRun := ctr != nil && ctr.Config.Labels[label.RunID] == tracked.id
 	switch {
+	case ctx.Err() != nil: // the agent is stopping, which also cancels tracked.ctx
+		return 0, false
 	case tracked.ctx.Err() != nil:
-		if !belongsToRun {
-			r.deleteRun(tracked)
-			return 0, true
+		if belongsToRun {
+			err = r.stopAndRemove(ctx, tracked, ctr)
 		}
-		if err := r.stopAndRemove(ctx, ctr); err != nil {
-			r.log.Warn("cannot remove the container of a run", "run", name, "err", err)
+		if err == nil {
+			err = r.forgetInterruption(name)
+		}
+		if err != nil {
+			r.log.Warn("cannot remove a run", "run", name, "err", err)
 			return retryDelay, false
 		}
 		r.deleteRun(tracked)
@@ -176,18 +180,23 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 		tracked.wakeup.Send()
 		return 0, false
 	}
+	state.Output = r.readOutput(ctx, ctr)
+	if ctx.Err() != nil {
+		return 0, false
+	}
+	return r.publishFinalState(tracked, state), false
+}
+
+// readOutput returns the end of what a run has printed, or as much as can be read.
+func (r *Manager) readOutput(ctx context.Context, c *container.InspectResponse) string {
 	var tail engine.TailBuffer
 	// Docker tails by lines, not bytes. A line has at least one byte, so asking for MaxLocalRunOutputBytes
 	// lines is enough to fill tail.
-	if err := r.engine.CopyLogs(ctx, &tail, ctr,
-		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.MaxLocalRunOutputBytes)}); err != nil {
-		if ctx.Err() != nil {
-			return 0, false
-		}
-		r.log.Warn("cannot read the output of a run", "run", name, "err", err)
+	err := r.engine.CopyLogs(ctx, &tail, c, client.ContainerLogsOptions{Tail: strconv.Itoa(wire.MaxLocalRunOutputBytes)})
+	if err != nil && ctx.Err() == nil {
+		r.log.Warn("cannot read the output of a run", "run", strings.TrimPrefix(c.Name, "/"), "err", err)
 	}
-	state.Output = strings.ToValidUTF8(string(tail), "\uFFFD")
-	return r.publishFinalState(tracked, state), false
+	return strings.ToValidUTF8(string(tail), "\uFFFD")
 }
 
 // createRunContainer creates a run's container, pulling its image if necessary. It returns the delay before a
@@ -254,16 +263,28 @@ func (r *Manager) startContainer(ctx context.Context, id string) error {
 	return r.engine.StartContainer(ctx, id)
 }
 
-// stopAndRemove stops a run's container gracefully if it is running, and removes it.
-func (r *Manager) stopAndRemove(ctx context.Context, c *container.InspectResponse) error {
+// stopAndRemove stops a run's container gracefully if it is running, publishes its output, and removes it.
+func (r *Manager) stopAndRemove(ctx context.Context, tracked *jobRun, c *container.InspectResponse) error {
 	var stopErr error
 	if c.State.Running || c.State.Restarting {
 		stopErr = r.engine.StopContainer(ctx, c.ID, c.Config)
+	}
+	if !tracked.isFinal && c.State.Status != container.StateCreated {
+		r.publishRun(tracked, r.withExit(ctx, r.publishedState.Run(tracked.name), c))
 	}
 	if err := r.engine.RemoveContainer(ctx, c.ID); err != nil { // also kills it if the stop failed
 		return errors.Join(stopErr, err)
 	}
 	return nil
+}
+
+// withExit adds the exit code and the output of a container that has just been stopped to its run's state.
+func (r *Manager) withExit(ctx context.Context, state wire.LocalRun, c *container.InspectResponse) wire.LocalRun {
+	if stopped, err := r.engine.InspectContainer(ctx, c.ID); err == nil && stopped != nil {
+		state.ExitCode = stopped.State.ExitCode
+	}
+	state.Output = r.readOutput(ctx, c)
+	return state
 }
 
 // publishFinalState publishes a run's result, or that its image is unavailable. Either way, nothing more happens

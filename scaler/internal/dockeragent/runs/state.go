@@ -45,10 +45,11 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	if state.Status == container.StateCreated && state.Error == "" {
 		return run, 0
 	}
-	run.Attempts = c.RestartCount + 1
+	priorAttempts, _ := strconv.Atoi(c.Config.Labels[label.PriorAttempts]) // 0 without the label
+	run.Attempts = priorAttempts + c.RestartCount + 1
 	createdUnixMs, finishedAt := engine.ParseTime(c.Created).UnixMilli(), engine.ParseTime(state.FinishedAt)
 	if state.Running && c.RestartCount == 0 && !finishedAt.IsZero() {
-		run.Attempts = 2 // an engine restart interrupted the first attempt and reset the count
+		run.Attempts++ // an engine restart interrupted the first attempt and reset the count
 	}
 	if state.Status == container.StateCreated {
 		run.State = wire.LocalRunFailed
@@ -67,7 +68,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 		return run, 0
 	case container.StateRestarting:
 		run.State = wire.LocalRunRetrying
-		run.Attempts = c.RestartCount
+		run.Attempts--
 		run.Arriving = true // the engine starts the next attempt without notice
 		run.Detail = fmt.Sprintf("%s; attempt %d, will be retried", describeExit(state), run.Attempts)
 		return run, 0

@@ -38,6 +38,8 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 		ID:    request.ID,
 		Epoch: request.Epoch,
 		Run:   encodedRun,
+
+		PriorAttempts: request.PriorAttempts,
 	})
 	if err != nil {
 		return fmt.Errorf("encode the request for %s: %w", request.Name, err)
@@ -244,6 +246,7 @@ func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
 		Attempts:         wireRun.Attempts,
 		ExitCode:         wireRun.ExitCode,
 		Detail:           wireRun.Detail,
+		Interrupted:      wireRun.Interrupted,
 		ImageUnavailable: wireRun.NoImage,
 		Host:             wireRun.Host,
 		AddressPending:   wireRun.Arriving,

@@ -65,7 +65,9 @@ type Options struct {
 	ServicePorts function.PortRanges
 	// Jobs are the configured jobs, in addition to those defined by CronJobs.
 	Jobs job.Configurations
-	Log  *slog.Logger // nil discards logs
+	// JobProblems says what is ignored of the setting that Jobs come from.
+	JobProblems []string
+	Log         *slog.Logger // nil discards logs
 }
 
 // Driver implements orchestrator.Orchestrator.
@@ -79,6 +81,7 @@ type Driver struct {
 	sliceClient    *client
 	servicePorts   function.PortRanges
 	configuredJobs job.Configurations
+	jobProblems    []string
 	log            *slog.Logger
 	listCount      atomic.Uint64
 	claims         atomic.Pointer[addressClaims] // those of cluster, for the watch of jobs
@@ -133,6 +136,7 @@ func New(options Options) (*Driver, error) {
 		ownNamespace:             ownNamespace,
 		log:                      log,
 		configuredJobs:           options.Jobs,
+		jobProblems:              options.JobProblems,
 		permissionPollInterval:   defaultPermissionPollInterval,
 		publishedWorkloads:       map[workloadRef]bool{},
 		loggedMissingPermissions: map[string]bool{},

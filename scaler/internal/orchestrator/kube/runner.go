@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 )
+
+// labelPriorAttempts is the number of attempts that a run had before its previous Job was deleted.
+const labelPriorAttempts = "slimfaas.io/prior-attempts"
 
 // StartRun implements orchestrator.Runner. It creates the Kubernetes Job for one run of a SlimFaas job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
@@ -39,6 +43,9 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	kubeJob, err := buildJob(definition.template, definition.Configuration, request, d.ownNamespace)
 	if err != nil {
 		return wrapErr(err)
+	}
+	if request.PriorAttempts > 0 {
+		kubeJob.Labels[labelPriorAttempts] = strconv.Itoa(request.PriorAttempts)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -110,13 +117,14 @@ func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error
 	if d.recordEpochAndReportStale(epoch) {
 		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
-	j, _, err := d.lookupRun(name)
+	j, pods, err := d.lookupRun(name)
 	if errors.Is(err, orchestrator.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return wrapErr(err)
 	}
+	d.keepLastOutput(ctx, j, pods)
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	options := &metav1.DeleteOptions{
@@ -153,16 +161,21 @@ func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, op
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", name, err)
 	}
-	var newest *corev1.Pod
+	newest := newestPod(pods)
+	if newest == nil {
+		return nil // no pod has been created yet
+	}
+	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, newPodLogOptions(mainContainerName(j), options))
+}
+
+// newestPod returns the pod of a run's latest attempt, or nil.
+func newestPod(pods map[string]*corev1.Pod) (newest *corev1.Pod) {
 	for _, pod := range pods {
 		if newest == nil || newest.CreationTimestamp.Before(&pod.CreationTimestamp) {
 			newest = pod
 		}
 	}
-	if newest == nil {
-		return nil // no pod has been created yet
-	}
-	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, newPodLogOptions(mainContainerName(j), options))
+	return newest
 }
 
 // copyLogAndMapErrors calls copyLog and maps its errors to those of package orchestrator. A container that

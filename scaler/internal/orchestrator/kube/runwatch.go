@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -60,6 +61,7 @@ type jobWatchSession struct {
 	pods              map[string]map[string]*corev1.Pod // by run name, then pod name
 	deletedRuns       map[string]deletedRun             // by run name
 	outputs           map[string]*attemptOutput         // by run name
+	lastOutputs       map[string]*lastOutput            // by run name, for unfinished runs that are being deleted
 	eventReasons      map[string]string                 // by run name: why it is pending, according to Events
 	jobWaiters        map[string]chan struct{}          // closed when the watch delivers the named Job
 }
@@ -196,6 +198,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		pods:         map[string]map[string]*corev1.Pod{},
 		deletedRuns:  map[string]deletedRun{},
 		outputs:      map[string]*attemptOutput{},
+		lastOutputs:  map[string]*lastOutput{},
 		eventReasons: map[string]string{},
 		jobWaiters:   map[string]chan struct{}{},
 	}
@@ -290,6 +293,9 @@ func (s *jobWatchSession) publishSnapshot() {
 			jobs = append(jobs, definition.Job)
 		}
 	}
+	if len(s.jobProblems) > 0 {
+		jobs = append(jobs, orchestrator.Job{Name: job.SettingName, ConfigWarnings: s.jobProblems, IsIgnored: true})
+	}
 	runs := s.recordDeletedRuns(time.Now())
 	for name := range s.kubeJobs {
 		runs = append(runs, s.runState(name))
@@ -311,6 +317,8 @@ func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
 	run.Namespace = j.Namespace
+	priorAttempts, _ := strconv.Atoi(j.Labels[labelPriorAttempts]) // 0 without the label
+	run.Attempts += priorAttempts
 	run.Identity = s.claims.Load().identityOf(s.podsOfRun(j.Namespace, name)...)
 	isUnexplained := run.Detail == "" && run.Phase == orchestrator.RunPending
 	if reason := s.eventReasons[name]; reason != "" && (isUnexplained || run.Phase == orchestrator.RunRetrying) {
@@ -412,10 +420,12 @@ func (s *jobWatchSession) removeKubeJob(_, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	if j := s.kubeJobs[name]; j != nil && s.snapshotDelivered {
+		s.publishLastOutput(name)
 		s.deletedRuns[name] = deletedRun{j.Labels[labelJobName], j.Namespace, time.Now().Add(garbageCollectionTimeout)}
 	}
 	delete(s.kubeJobs, name)
 	delete(s.outputs, name)
+	delete(s.lastOutputs, name)
 	delete(s.eventReasons, name)
 	s.publishRun(name)
 }

@@ -1,0 +1,86 @@
+package kube
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+)
+
+const (
+	// lastOutputTimeout is how long the deletion of a run waits for what the run has printed so far.
+	lastOutputTimeout = 3 * time.Second
+	// maxLastOutputFollow ends the reading of a log whose pod does not stop.
+	maxLastOutputFollow = time.Hour
+)
+
+// lastOutput is the end of the log of a run that is being stopped. Kubernetes deletes a log with its pod, as soon as
+// the container has exited, so it has to be read while the run stops.
+type lastOutput struct {
+	mu       sync.Mutex
+	before   tailBuffer // read before the deletion
+	followed tailBuffer // read again, until the container exits
+}
+
+// Write adds to the followed log.
+func (o *lastOutput) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.followed.Write(p)
+}
+
+func (o *lastOutput) text() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, log := range []string{string(o.followed.data), string(o.before.data)} {
+		if log != "" && !strings.HasPrefix(log, missingLogMessagePrefix) {
+			return strings.ToValidUTF8(log, "\uFFFD")
+		}
+	}
+	return ""
+}
+
+// keepLastOutput starts reading the log of an unfinished run that is about to be deleted, unless it has already.
+func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[string]*corev1.Pod) {
+	pod, output := newestPod(pods), &lastOutput{}
+	if pod == nil || runFromJob(j, pods).Phase.IsTerminal() {
+		return
+	}
+	d.runMu.Lock()
+	s := d.activeJobWatch
+	isFirst := s != nil && s.kubeJobs[j.Name] != nil && s.lastOutputs[j.Name] == nil
+	if isFirst {
+		s.lastOutputs[j.Name] = output
+	}
+	d.runMu.Unlock()
+	if !isFirst {
+		return
+	}
+	options := corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(maxOutputLines))}
+	// The errors are ignored, because a run must be stopped even if its log cannot be read.
+	var before tailBuffer
+	readCtx, cancel := context.WithTimeout(ctx, lastOutputTimeout)
+	defer cancel()
+	_ = d.copyLog(readCtx, &before, j.Namespace, pod.Name, &options)
+	output.mu.Lock()
+	output.before = before
+	output.mu.Unlock()
+	options.Follow = true
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLastOutputFollow)
+		defer cancel()
+		_ = d.copyLog(ctx, output, j.Namespace, pod.Name, &options)
+	}()
+}
+
+// publishLastOutput sends the sink a run's last state, just before its deletion. The caller holds runMu.
+func (s *jobWatchSession) publishLastOutput(name string) {
+	if output := s.lastOutputs[name]; output != nil {
+		run := s.runState(name)
+		run.Output = output.text()
+		s.sink.RunChanged(run)
+	}
+}
