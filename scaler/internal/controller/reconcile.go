@@ -254,6 +254,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		input.Paused = paused
 		input.PauseDeadline = st.updatePauseDeadline(paused && input.RequestedReplicas == 0)
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
+		input.FollowedOverride = st.decision.FollowsOverride()
 		input.KeepAwakeStage = keepAwakeStage
 		input.IdleStates, input.HeldByIdleCheck = st.refreshIdleStates(fn), st.decision.HeldByIdleCheck
 		input.WaitedForDependencies = len(st.decision.DepsBlockingStart) > 0

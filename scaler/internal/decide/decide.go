@@ -258,6 +258,7 @@ func (ev *Evaluator) decideStart(f *Function, mustRun bool, unreadyDeps []string
 // applyAutoscaling adjusts d to the load of an awake function that has a scaling target or metric triggers.
 func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	if f.AutoscalerInputs == nil || f.ExternalAutoscaler != "" {
+		f.undoEndedOverride(d)
 		return
 	}
 	in := scale.Input{

@@ -118,6 +118,8 @@ type Function struct {
 	KeepAwakeStage KeepAwakeStage
 	// ReplicaOverride is the replica count pinned by an operator, or nil.
 	ReplicaOverride *Override
+	// FollowedOverride is the FollowsOverride of the previous decision.
+	FollowedOverride bool
 	// ForcedToSleepAt is the last time at which an operator kept the function at zero replicas. Earlier
 	// activity of other functions does not wake it.
 	ForcedToSleepAt time.Time
