@@ -104,8 +104,9 @@ class Page extends Component {
     if (event.ctrlKey || event.altKey || event.metaKey || document.querySelector("dialog")) return;
     const search = document.querySelector(".filters input");
     if (!search) return;
-    if (event.target !== search && event.key !== "Escape" && event.target.matches?.("input, select, pre")) return;
     const typing = event.target === search;
+    if (!typing && event.target.matches?.(event.key === "Escape" ? "input, select" : "input, select, pre")) return;
+    if (event.key.startsWith("Arrow") && event.target.closest?.("section")) return; // these scroll an open panel
     if (event.key === "/" && !typing) {
       search.focus();
       search.select();
@@ -199,6 +200,7 @@ function renderPage() {
 function handleMessage(message) {
   // Browsers do not retry a failed module import.
   if (moduleLoadFailed && message.live && mayReload()) location.reload();
+  if (message.live && seen.lost && !seen.live) dispatchEvent(new Event("reconnect"));
   merge(seen, message);
   if (message.live === false) seen.lost = true;
   const now = Date.now() + seen.ahead;

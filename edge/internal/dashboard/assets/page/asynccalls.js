@@ -49,11 +49,11 @@ export class Calls extends Component {
     else this.setState({ search });
   };
 
-  renderMatches(shortId, now) {
+  renderMatches(shortId, now, open = (id) => this.open(id)) {
     return html`
       <${CallTable} key=${shortId} query=${{ shortId }} limit=${100} now=${now}
         none="No call has this short ID. Finished calls expire, and stream deliveries are not kept."
-        loaded=${(rows) => rows.length === 1 && this.open(rows[0].Id)} />
+        loaded=${(rows) => rows.length === 1 && open(rows[0].Id)} />
     `;
   }
 
@@ -69,6 +69,7 @@ export class Calls extends Component {
   }
 
   render({ functions, id, name = "", state, now }, { search, isIdle }) {
+    if (shortIDPattern.test(id)) return this.renderMatches(id, now, (c) => go({ c }));
     if (id) return html`<${Call} key=${id} id=${id} now=${now} />`;
     const asked = state === "Waiting" ? "Delayed" : state; // a bookmark may have this name
     const byDefault = isIdle ? "Finished" : "Pending";

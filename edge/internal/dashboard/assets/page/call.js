@@ -6,6 +6,7 @@ import {
 import { Copy } from "./commands.js";
 import { escapeBidi, formatLatency, formatSize, formatTime } from "./format.js";
 import { hashLink } from "./links.js";
+import { Notice } from "./notice.js";
 
 // describeOutcome returns the result of one attempt to deliver an async call or an event.
 export const describeOutcome = ({ Status, Postponed, Error }) =>
@@ -94,7 +95,7 @@ export class Call extends Polled {
   confirmCancel({ Id, OrderingKey }) {
     const skipped = OrderingKey ? ` Later calls with the key ${escapeBidi(OrderingKey)} will run without it.` : "";
     const text = `Cancel this call? It cannot be retried afterwards.${skipped}`;
-    const cancel = () => this.act("DELETE", `async-calls/${Id}`, "Call cancelled.");
+    const cancel = () => this.act("DELETE", `async-calls/${Id}`, () => "Call cancelled.");
     this.setState({ confirmation: { text, yes: "Cancel call", do: cancel } });
   }
 
@@ -141,7 +142,7 @@ export class Call extends Polled {
         </p>
         <div class="actions title">
           <h2>${call?.Method ? escapeBidi(`${call.Method} ${call.Path}`) : "Async call"}</h2>
-          <output role="status">${error && !isGone ? error.message : note}</output>
+          <${Notice} text=${error && !isGone ? error.message : note} />
           ${call && this.renderRemedy(call)}
           ${["Queued", "Waiting"].includes(call?.State) && html`
             <button onClick=${() => this.confirmCancel(call)}>Cancel call…</button>`}

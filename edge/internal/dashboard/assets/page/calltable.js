@@ -5,6 +5,7 @@ import { request, send } from "./api.js";
 import { ConfirmDialog } from "./confirm.js";
 import { escapeBidi, formatDuration, formatSeconds, formatTime, pluralize } from "./format.js";
 import { callLink, hashLink } from "./links.js";
+import { Notice, report } from "./notice.js";
 
 const minPollMs = 1000;
 const maxPollMs = 15000;
@@ -45,16 +46,18 @@ export class Polled extends Component {
     this.timer = setTimeout(() => this.poll(true), Math.max(minPollMs, pause));
   }
 
-  async act(method, path, notice) {
-    this.setState({ confirmation: null, note: "…" });
-    this.setState({ note: await request(method, path).then(() => notice, (error) => error.message) });
+  // act sends a request. describe turns its response into the message to show.
+  async act(method, path, describe) {
+    await report(this, request(method, path).then(describe));
     this.poll();
   }
 
   // renderRemedy returns the button that gives a call another attempt, if it can have one.
   renderRemedy(call) {
-    const retry = () => this.act("POST", `async-calls/retry?id=${call.Id}`, "Retry requested.");
-    const redrive = () => this.act("POST", `dead-letters/${call.Function}/redrive?id=${call.Id}`, "Call redriven.");
+    const retry = () => this.act("POST", `async-calls/retry?id=${call.Id}`,
+      ({ Retried }) => (Retried ? "Retry requested." : "Nothing to retry: the call does not wait for a retry."));
+    const redrive = () => this.act("POST", `dead-letters/${call.Function}/redrive?id=${call.Id}`,
+      ({ Redriven }) => (Redriven ? "Call redriven." : "Nothing to redrive."));
     if (call.State === "Dead") return html`<button class="primary" onClick=${redrive}>Redrive</button>`;
     return isRetrying(call) && html`<button class="primary" onClick=${retry}>Retry now</button>`;
   }
@@ -187,7 +190,7 @@ export class CallTable extends Polled {
         <p class="actions">
           ${after && html`<button onClick=${() => turnTo("")}>First page</button>`}
           ${hasMore && html`<button onClick=${() => turnTo(rows.at(-1).Id)}>Next page</button>`}
-          <output role="status">${error?.message ?? note}</output>
+          <${Notice} text=${error?.message ?? note} />
         </p>
       </div>
     `;
@@ -197,8 +200,7 @@ export class CallTable extends Polled {
 // BulkAction is a row of buttons that act on many calls. It calls done after each action.
 class BulkAction extends Component {
   async act(method, path, describe) {
-    this.setState({ confirmation: null, note: "…" });
-    this.setState({ note: await request(method, path).then(describe, (error) => error.message) });
+    await report(this, request(method, path).then(describe));
     this.props.done();
   }
 
@@ -210,7 +212,7 @@ class BulkAction extends Component {
     return html`
       <div class="actions bulk">
         ${this.renderButtons(props)}
-        <output role="status">${note}</output>
+        <${Notice} text=${note} />
         ${renderConfirmation(this)}
       </div>
     `;

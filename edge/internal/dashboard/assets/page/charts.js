@@ -32,7 +32,8 @@ const charts = {
   WakeMs: durationChart("Cold starts", "Wake", "Wakes", "start"),
   Backlog: {
     title: "Backlog", about: "queued calls", format: formatTotal, isLevel: true,
-    series: (c) => (c.Backlog >= 0 ? [["", c.Backlog]] : []), note: (c) => (c.Backlog >= 0 ? "peak" : "not recorded"),
+    series: (c) => (c.Backlog >= 0 ? [["", c.Backlog]] : []),
+    note: (c) => (c.Backlog >= 0 ? `peak${c.hasGap ? ", partly not recorded" : ""}` : "not recorded"),
   },
   Replicas: {
     title: "Replicas", format: formatDecimal, isLevel: true, series: (c) => [["", c.Replicas]], note: () => "average",
@@ -82,7 +83,8 @@ export class Charts extends Component {
     // The total's percentiles are estimates, which can exceed the exact value of a column with a single sample.
     const percentiles = series(history.Total).filter(([label]) => label);
     const top = Math.max(0, ...[...values.flat(), ...percentiles].map(([, value]) => value));
-    const shown = all[selected] ?? { ...history.Total, Backlog: Math.max(...(history.Backlog ?? [])) };
+    const backlog = history.Backlog ?? [];
+    const shown = all[selected] ?? { ...history.Total, Backlog: Math.max(...backlog), hasGap: backlog.some((n) => n < 0) };
     const i = selected < 0 ? all.length - 1 : selected;
     const valueText = values[i].map(([label, value]) => `${label} ${format(value)}`.trim()).join(", ") || note(all[i]);
     const hasGreyBars = values.some((column) => column[0]?.[0] === "mean") && series(shown)[0]?.[0] !== "mean";

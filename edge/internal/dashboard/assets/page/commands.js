@@ -37,7 +37,8 @@ export function Commands({ name, system, noCalls }) {
   const arg = system.AmbiguousNames?.split(" ").includes(name) ? `${name}.slimfaas` : name;
   const commands = [
     ...(noCalls ? [] : [`slimfaas call ${arg} /`, `slimfaas call ${arg} / --async`]), `slimfaas logs ${arg} -f`,
-    `slimfaas explain ${arg}`, !noCalls && system.Port && `curl -i ${location.origin}/function/${name}/`,
+    `slimfaas explain ${arg}`, `slimfaas pause ${arg}`,
+    !noCalls && system.Port && `curl -i ${location.origin}/function/${name}/`,
   ];
   return html`
     <div class="commands">

@@ -2,6 +2,8 @@ import { Component, html } from "./preact-htm.js";
 import { request, send } from "./api.js";
 import { ConfirmDialog } from "./confirm.js";
 import { formatDuration, formatSize, pluralize, ticksToUnixMs } from "./format.js";
+import { go, hashParams } from "./links.js";
+import { Notice, report } from "./notice.js";
 import { Preview } from "./preview.js";
 
 const pollIntervalMs = 2000;
@@ -46,7 +48,8 @@ function Usage({ usage, now }) {
 // Data browses the stored values and files. It uses the same routes as any other caller, and so has no more access.
 export class Data extends Component {
   state = {
-    table: "sets", prefix: "", namespace: "", after: "", // what to list
+    table: Object.hasOwn(tables, hashParams().table) ? hashParams().table : "sets",
+    prefix: "", namespace: "", after: "", // what to list
     usage: null, items: null, hasMore: false, error: "", viewed: "", confirmation: null, note: "",
   };
   latestRequest = 0;
@@ -96,15 +99,14 @@ export class Data extends Component {
     const path = this.pathOf(id);
     const what = `${tables[this.state.table][1]} ${id}`;
     const act = async () => {
-      this.setState({ confirmation: null });
-      this.setState({ note: await send("DELETE", path).then(() => `Deleted ${what}.`, (error) => error.message) });
+      await report(this, send("DELETE", path).then(() => `Deleted ${what}.`));
       this.load();
     };
     this.setState({ confirmation: { text: `Delete ${what}? This cannot be undone.`, yes: "Delete", do: act } });
   }
 
   renderItem({ id, size, expireAtUtcTicks: ticks }) {
-    const { table, viewed } = this.state;
+    const { table, viewed, items } = this.state;
     const isViewed = viewed === id;
     return html`
       <tbody key=${id}>
@@ -121,7 +123,7 @@ export class Data extends Component {
         </tr>
         ${isViewed && html`
           <tr class="detail">
-            <td colspan="4"><${Preview} path=${this.pathOf(id)} showType=${table === "files"} /></td>
+            <td colspan="4"><${Preview} path=${this.pathOf(id)} showType=${table === "files"} stamp=${items} /></td>
           </tr>`}
       </tbody>
     `;
@@ -154,13 +156,13 @@ export class Data extends Component {
     const { table, usage, confirmation, note } = state;
     return html`
       <div class="data card">
-        <div class="heading"><h2>Data</h2><output role="status">${note}</output></div>
+        <div class="heading"><h2>Data</h2><${Notice} text=${note} /></div>
         ${usage && html`<${Usage} usage=${usage} now=${now} />`}
         <div class="actions toolbar">
           <span class="actions choice">
             ${Object.entries(tables).map(([name, [title]]) => html`
               <button aria-pressed=${String(name === table)}
-                onClick=${() => this.browse({ table: name })}>${title}</button>`)}
+                onClick=${() => (go({ table: name }), this.browse({ table: name }))}>${title}</button>`)}
           </span>
           <input type="search" name="prefix" placeholder="ID prefix" aria-label="ID prefix"
             onInput=${(event) => this.browse({ prefix: event.target.value.trim() })} />

@@ -3,6 +3,7 @@ import { request } from "./api.js";
 import { formatDuration, formatLatency, formatTime, ticksToUnixMs } from "./format.js";
 import { hashLink } from "./links.js";
 import { Logs } from "./logs.js";
+import { Notice } from "./notice.js";
 
 const pollIntervalMs = 2000;
 const pageSize = 10; // runs shown at first, and added by each click on "more"
@@ -11,6 +12,20 @@ const formatRunTime = (ms) => (ms < 10000 ? formatLatency(Math.max(0, ms)) : for
 const describeSchedule = (s) => html`<code>${s.Schedule}</code> ${s.TimeZone ?? "UTC"}`;
 const nextRunOf = (s) => (!s.Problem && s.NextExecutionTimestamp * 1000) || Infinity;
 const isUnfinished = (run) => ["Queued", "Pending", "Running"].includes(run.Status);
+
+const describeReason = (run) => run?.Reason && run.Reason !== "cancelled" && `: ${run.Reason}`;
+
+// splitArguments splits text at spaces. As in a shell, quotes keep words together.
+const splitArguments = (text) =>
+  (text.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? []).map((word) => word.replace(/"([^"]*)"|'([^']*)'/g, "$1$2"));
+
+// orderRuns moves the next queued runs, which the API lists last, before the finished ones.
+function orderRuns(runs) {
+  const next = runs.filter((run) => run.PositionInQueue >= 0).slice(0, pageSize / 2);
+  const others = runs.filter((run) => !next.includes(run));
+  const active = others.filter((run) => isUnfinished(run) && run.PositionInQueue < 0);
+  return [...active, ...next, ...others.filter((run) => !active.includes(run))];
+}
 
 const problemsOf = (job) => [
   job.ConsecutiveFailures > 1 && `failed ${job.ConsecutiveFailures} times in a row`, job.ScheduleFailure,
@@ -42,7 +57,7 @@ function Row({ job, isOpen, now, start }) {
         <span class="wrapped">
           ${problemsOf(job).map((text) => html`<b>${text}</b> · `)}
           ${last ? `${last.State} ${formatDuration(endedAt, now)} ago` : "No recent run"}
-          ${last?.Reason && `: ${last.Reason}`}
+          ${describeReason(last)}
         </span>
       </td>
       <td data-label="Duration">${last?.StartedAt && formatRunTime(endedAt - Date.parse(last.StartedAt))}</td>
@@ -60,15 +75,25 @@ function Row({ job, isOpen, now, start }) {
 class JobDetails extends Component {
   state = { shown: pageSize, id: "" };
 
-  render({ job, runs, start, act }, { shown, id }) {
+  // cancel cancels a run. A second click would only hide the outcome of the first.
+  async cancel(run, path) {
+    if (this.cancelledID === run.Id) return;
+    this.cancelledID = run.Id;
+    const describe = (error) => (error.status === 409 ? `Already finished: ${run.Name} was not cancelled.` : error.message);
+    const isDone = await this.props.act("POST", `${path}/cancel`, null, `Asked to cancel ${run.Name}.`, describe);
+    if (!isDone) this.cancelledID = "";
+  }
+
+  render({ job, runs, start }, { shown, id }) {
     const selected = runs?.find((r) => r.Id === id) ?? runs?.[0];
     const pathOf = (r) => `job/${job.Name}/${r.Id}`;
-    const readArguments = () => this.base.querySelector("input").value.split(/\s+/).filter(Boolean);
+    const startWithArguments = () => start(splitArguments(this.base.querySelector("input").value));
     return html`
       <section class="card" aria-label=${job.Name}>
         <p class="actions">
-          <input name="arguments" class="path" placeholder="Arguments" aria-label="Arguments, separated by spaces" />
-          <button onClick=${() => start(readArguments())}>Run with arguments</button>
+          <input name="arguments" class="path" placeholder="Arguments" aria-label="Arguments, separated by spaces"
+            onKeyDown=${({ key }) => key === "Enter" && startWithArguments()} />
+          <button onClick=${startWithArguments}>Run with arguments</button>
           <span class="quiet">${job.RunningJobs.length} running, ${job.QueueLength} queued</span>
         </p>
         ${job.Problems?.map((text) => html`<p class="problem">${text}</p>`)}
@@ -87,10 +112,10 @@ class JobDetails extends Component {
                     ${r.Status}
                     ${r.EndTimestamp && r.StartTimestamp > 0 &&
                       ` after ${formatRunTime((r.EndTimestamp - r.StartTimestamp) / 1e4)}`}
-                    ${r.Reason && `: ${r.Reason}`}
+                    ${describeReason(r)}
                   </span>
                   ${isUnfinished(r) && html`
-                    <button onClick=${() => act("DELETE", pathOf(r), null, "Run cancelled.")}>Cancel run</button>`}
+                    <button onClick=${() => this.cancel(r, pathOf(r))}>Cancel run</button>`}
                   <button aria-pressed=${String(r === selected)}
                     onClick=${() => this.setState({ id: r.Id })}>Logs</button>
                 </li>`)}
@@ -132,7 +157,7 @@ export class Jobs extends Component {
     const { job } = this.props;
     try {
       const jobs = await request("GET", "jobs/status");
-      const list = jobs.some((j) => j.Name === job) ? await request("GET", `job/${job}`) : null;
+      const list = jobs.some((j) => j.Name === job) ? orderRuns(await request("GET", `job/${job}`)) : null;
       if (job !== this.props.job || !this.base) return;
       this.props.report(jobs.filter((j) => j.ConsecutiveFailures > 1));
       this.setState({ jobs, runs: { job, list }, note: jobs.length ? "" : "No jobs are defined." });
@@ -141,9 +166,13 @@ export class Jobs extends Component {
     }
   }
 
-  act = async (method, path, body, done) => {
-    this.setState({ done: await request(method, path, body).then(() => done, (error) => error.message) });
+  // act sends a request, shows its outcome, and reports whether it has succeeded.
+  act = async (method, path, body, done, describeError = (error) => error.message) => {
+    this.setState({ done: "…" });
+    const error = await request(method, path, body).then(() => null, (error) => error);
+    this.setState({ done: error ? describeError(error) : done });
     this.load();
+    return !error;
   };
 
   render({ job: open, now }, { jobs, runs, note, done }) {
@@ -165,7 +194,7 @@ export class Jobs extends Component {
     };
     return html`
       <div class="jobs">
-        <output role="status">${note || done}</output>
+        <${Notice} text=${note || done} />
         ${jobs.length > 0 && html`
           <table class="functions">
             <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>

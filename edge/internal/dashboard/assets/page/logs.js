@@ -123,10 +123,12 @@ class Recent extends Component {
   componentDidMount() {
     this.refresh();
     this.timer = setInterval(() => !document.hidden && !this.props.asleep && this.refresh(), pollIntervalMs);
+    addEventListener("reconnect", this.refresh);
   }
 
   componentWillUnmount() {
     clearInterval(this.timer);
+    removeEventListener("reconnect", this.refresh);
   }
 
   getSnapshotBeforeUpdate() {
@@ -175,7 +177,7 @@ export class Logs extends Component {
     const stop = (note) => this.setState({ following: false, note });
     const toggle = () => this.setState({ isFull: !isFull });
     const isLong = isFull || filter !== "";
-    const title = isFull ? `Logs of ${props.name}` : "Logs";
+    const title = isFull || props.run ? `Logs of ${props.name}` : "Logs";
     const view = html`
       <div class="heading">
         <h2>${title}</h2>

@@ -49,7 +49,17 @@ function formatHexDump(bytes) {
 export class Preview extends Component {
   state = { text: "", note: "Loading…", isBinary: false };
 
-  async componentDidMount() {
+  componentDidMount() {
+    this.load();
+  }
+
+  // An item can be overwritten without a change of its size, so each new list of items reloads it.
+  componentDidUpdate({ stamp }) {
+    if (stamp !== this.props.stamp && !this.isLoading) this.load();
+  }
+
+  async load() {
+    this.isLoading = true;
     try {
       const response = await send("GET", this.props.path);
       const { bytes, isTruncated } = await readPrefix(response, maxTextBytes);
@@ -65,8 +75,9 @@ export class Preview extends Component {
       const shown = isBinary ? formatHexDump(bytes.subarray(0, maxHexBytes)) : escapeBidi(text);
       this.setState({ text: shown, isBinary, note: notes.filter(Boolean).join(" ") });
     } catch (error) {
-      this.setState({ note: error.status === 404 ? "This item has expired or was deleted." : error.message });
+      this.setState({ text: "", note: error.status === 404 ? "This item has expired or was deleted." : error.message });
     }
+    this.isLoading = false;
   }
 
   render(_, { text, note, isBinary }) {

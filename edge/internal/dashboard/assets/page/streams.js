@@ -81,9 +81,11 @@ class Messages extends Component {
   }
 }
 
+const defaultMaxLength = 2 ** 31 - 1; // the capacity in bytes is reached first
+
 function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
   const maxLength = stream.MaxLength === 1 ? "1 message" : `${formatDecimal(stream.MaxLength)} messages`;
-  const retention = ` Keeps up to ${maxLength} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
+  const retention = ` Keeps ${stream.MaxLength < defaultMaxLength ? `up to ${maxLength}` : "messages"} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
   return html`
     <div class="stream">
       <h3>${Name}</h3>
