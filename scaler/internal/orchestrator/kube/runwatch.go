@@ -315,7 +315,13 @@ func (s *jobWatchSession) stopPublishing() {
 // newly ended attempt. The caller holds runMu.
 func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
-	run := runFromJob(j, s.pods[name])
+	// The pods of a deleted Job with this name may still be stopping. They are among the prior attempts.
+	pods := maps.Clone(s.pods[name])
+	maps.DeleteFunc(pods, func(_ string, pod *corev1.Pod) bool {
+		owner := metav1.GetControllerOfNoCopy(pod)
+		return owner != nil && owner.UID != j.UID
+	})
+	run := runFromJob(j, pods)
 	run.Namespace = j.Namespace
 	priorAttempts, _ := strconv.Atoi(j.Labels[labelPriorAttempts]) // 0 without the label
 	run.Attempts += priorAttempts
@@ -324,7 +330,7 @@ func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	if reason := s.eventReasons[name]; reason != "" && (isUnexplained || run.Phase == orchestrator.RunRetrying) {
 		run.Detail = strings.TrimPrefix(run.Detail+"; "+reason, "; ")
 	}
-	lastAttempt, cached := lastEndedAttempt(j, s.pods[name]), s.outputs[name]
+	lastAttempt, cached := lastEndedAttempt(j, pods), s.outputs[name]
 	if lastAttempt != nil && (cached == nil || cached.containerID != lastAttempt.ContainerID) {
 		cached = &attemptOutput{containerID: lastAttempt.ContainerID}
 		s.outputs[name] = cached
