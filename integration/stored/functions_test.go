@@ -32,11 +32,15 @@ var asyncConfig = map[string]string{
 	fnHangs:        `{}`,
 }
 
+// storedRetention is the retention that the fixtures' streams have. It was the default when they were written.
+const storedRetention = `, SlimFaas/StreamMaxAge: 24h, SlimFaas/StreamMaxLength: "100000"`
+
 // streamAnnotations holds the subscriptions of the functions. Releases without streams ignore them.
 var streamAnnotations = map[string]string{
-	fnNotReady:     `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"`,
-	fnStoresResult: `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"`,
-	fnReturns400:   `, SlimFaas/SubscribeStream: "Private:` + streamWithDeadLetters + `", SlimFaas/StreamMaxLength: "1"`,
+	fnNotReady:     `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"` + storedRetention,
+	fnStoresResult: `, SlimFaas/SubscribeStream: "Public:` + streamWithBacklog + `"` + storedRetention,
+	fnReturns400: `, SlimFaas/SubscribeStream: "Private:` + streamWithDeadLetters +
+		`", SlimFaas/StreamMaxAge: 24h, SlimFaas/StreamMaxLength: "1"`,
 }
 
 // request summarizes an HTTP request, so that what a caller sent can be compared with what a function
