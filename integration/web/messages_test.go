@@ -184,8 +184,11 @@ func testRedriveOfDeletedCall(t *testing.T, c *cluster.Cluster, page tab) {
 	page.waitFor("it can be redriven", "document.querySelector('.call button.primary').innerText === 'Redrive'")
 	page.waitFor("the view goes stale", jsSetPolling(false))
 	page.waitFor("it is deleted elsewhere", jsFetch("DELETE", "/dead-letters/mailer"))
-	page.waitFor("it is redriven", jsClickButton("Redrive"))
-	page.waitFor("the message has the result and the focus", jsFocusedText("Nothing to redrive."))
+	page.focusElement(".call button.primary")
+	page.pressKeys(kb.Enter)
+	page.waitFor("the message has the result", jsPageContains("Nothing to redrive."))
+	page.waitFor("the view catches up", jsSetPolling(true))
+	page.waitFor("the message has the focus", jsFocusedText("Nothing to redrive."))
 }
 
 func testPreviewFollowsItsValue(t *testing.T, c *cluster.Cluster, page tab) {

@@ -23,9 +23,17 @@ export class Notice extends Component {
   }
 }
 
-// report shows the outcome of an action in a view's Notice. That gets the focus, because the action removes its button.
+// report shows the outcome of an action in a view's Notice. That gets the focus once the action's button is gone.
 export async function report(view, outcome) {
   view.setState({ confirmation: null, note: "…" });
-  const note = await outcome.catch((error) => error.message);
-  view.setState({ note }, () => view.base?.querySelector("output").focus({ preventScroll: true }));
+  view.setState({ note: await outcome.catch((error) => error.message) });
+  const { base } = view;
+  const focused = document.activeElement;
+  if (!base) return;
+  const observer = new MutationObserver(() => {
+    if (focused !== document.body && focused.isConnected) return;
+    observer.disconnect();
+    if (document.activeElement === document.body) base.querySelector("output").focus({ preventScroll: true });
+  });
+  observer.observe(base, { childList: true, characterData: true, subtree: true });
 }
