@@ -39,7 +39,8 @@ func TestInterruptedAndCancelledRuns(t *testing.T) {
 				Attempts      int
 			}
 			body := runCommand(t, "", "curl", "-sS", "--retry", "30", "--retry-delay", "1", "--retry-all-errors", url+"/"+id)
-			if json.Unmarshal([]byte(body), &run) != nil || run.State != state || run.Attempts != attempts || run.Output != output {
+			err := json.Unmarshal([]byte(body), &run)
+			if err != nil || run.State != state || run.Attempts != attempts || run.Output != output {
 				return fmt.Errorf("it is %s", body)
 			}
 			return nil

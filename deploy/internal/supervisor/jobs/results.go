@@ -57,7 +57,8 @@ func (r *Runner) removeRunFiles(name string) {
 func (r *Runner) loadResults() {
 	results, err := r.resultStore.Read()
 	if err != nil {
-		r.opts.Log.Warn("reading run result failed; the run counts as interrupted unless the queue has its result", "err", err)
+		r.opts.Log.Warn("reading run result failed; the run counts as interrupted unless the queue has its result",
+			"err", err)
 	}
 	for _, result := range results {
 		r.runs[result.Name] = &run{name: result.Name, jobName: result.Job, stopCh: make(chan struct{})}

@@ -34,7 +34,7 @@ const Version2 = 2
 // Version3 adds ordering keys. Only a command that has one uses it.
 const Version3 = 3
 
-// Version4 counts the unprocessed messages of a subscription that ends. Only the command for a missing function uses it.
+// Version4 counts the unprocessed messages of a subscription that ends because its function is missing.
 const Version4 = 4
 
 // The retention of a new stream, until a subscriber's command sets another. A change of these numbers would change the

@@ -84,7 +84,8 @@ export class Charts extends Component {
     const percentiles = series(history.Total).filter(([label]) => label);
     const top = Math.max(0, ...[...values.flat(), ...percentiles].map(([, value]) => value));
     const backlog = history.Backlog ?? [];
-    const shown = all[selected] ?? { ...history.Total, Backlog: Math.max(...backlog), hasGap: backlog.some((n) => n < 0) };
+    const total = { ...history.Total, Backlog: Math.max(...backlog), hasGap: backlog.some((n) => n < 0) };
+    const shown = all[selected] ?? total;
     const i = selected < 0 ? all.length - 1 : selected;
     const valueText = values[i].map(([label, value]) => `${label} ${format(value)}`.trim()).join(", ") || note(all[i]);
     const hasGreyBars = values.some((column) => column[0]?.[0] === "mean") && series(shown)[0]?.[0] !== "mean";

@@ -46,7 +46,8 @@ export function summarizeHealth({ live, system, functions, issues, failingJobs, 
   const paused = all.filter((f) => f.Paused && !isAwake(f));
   const backlog = paused.reduce((n, f) => n + (f.Queued ?? 0), 0);
   const detail = `${pluralize(awake, "function")} awake, ${all.length - awake - paused.length} asleep` +
-    (paused.length ? `, ${paused.length} paused` : "") + (backlog ? ` with ${pluralize(backlog, "queued call")}.` : ".");
+    (paused.length ? `, ${paused.length} paused` : "") +
+    (backlog ? ` with ${pluralize(backlog, "queued call")}.` : ".");
   return { tone: "good", text: "No problems detected.", detail };
 }
 

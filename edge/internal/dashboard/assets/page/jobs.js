@@ -79,7 +79,8 @@ class JobDetails extends Component {
   async cancel(run, path) {
     if (this.cancelledID === run.Id) return;
     this.cancelledID = run.Id;
-    const describe = (error) => (error.status === 409 ? `Already finished: ${run.Name} was not cancelled.` : error.message);
+    const describe = (error) =>
+      (error.status === 409 ? `Already finished: ${run.Name} was not cancelled.` : error.message);
     const isDone = await this.props.act("POST", `${path}/cancel`, null, `Asked to cancel ${run.Name}.`, describe);
     if (!isDone) this.cancelledID = "";
   }

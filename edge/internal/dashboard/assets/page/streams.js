@@ -85,7 +85,8 @@ const defaultMaxLength = 2 ** 31 - 1; // the capacity in bytes is reached first
 
 function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
   const maxLength = stream.MaxLength === 1 ? "1 message" : `${formatDecimal(stream.MaxLength)} messages`;
-  const retention = ` Keeps ${stream.MaxLength < defaultMaxLength ? `up to ${maxLength}` : "messages"} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
+  const kept = stream.MaxLength < defaultMaxLength ? `up to ${maxLength}` : "messages";
+  const retention = ` Keeps ${kept} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
   return html`
     <div class="stream">
       <h3>${Name}</h3>

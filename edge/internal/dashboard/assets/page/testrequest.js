@@ -46,7 +46,8 @@ export class TestRequest extends Component {
       const response = await fetch(address, { method: field("method"), redirect: "manual", signal });
       const isRedirect = response.type === "opaqueredirect";
       const id = response.headers.get("SlimFaas-Element-Id");
-      show({ status: `${isRedirect ? "3xx" : response.status} in ${formatLatency(performance.now() - startedAt)}`, end: "" });
+      const status = `${isRedirect ? "3xx" : response.status} in ${formatLatency(performance.now() - startedAt)}`;
+      show({ status, end: "" });
       if (isRedirect) show({ body: "The redirect was not followed." });
       else if (id) show({ body: html`Queued as call ${callLink(id)}.` });
       else if (response.body) await readBody(response.body, show);
