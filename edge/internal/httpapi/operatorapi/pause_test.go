@@ -49,10 +49,10 @@ func TestResumeEndsPauseOfRemovedFunction(t *testing.T) {
 		}
 	}
 	w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "DELETE", "/pause/old")
-	if w.Code != 204 || len(fx.scaleOps) != 2 {
+	if w.Code != 204 || len(fx.scaleOps) != 1 {
 		t.Fatalf("%d %s, stored %v", w.Code, w.Body, fx.scaleOps)
 	}
-	if op := fx.scaleOps[1]; op.GetFunction() != "paused/old" || op.GetReplicas() != -1 {
+	if op := fx.scaleOps[0]; op.GetFunction() != "paused/old" || op.GetReplicas() != -1 {
 		t.Errorf("stored %v, want the pause to be deleted", op)
 	}
 }
