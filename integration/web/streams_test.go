@@ -53,7 +53,7 @@ func TestDashboardShowsStreams(t *testing.T) {
 	}
 	page.waitFor("the failure is counted", jsSubscriberCounts("billing", "1 1 0"))
 	page.waitFor("the lag and the expired messages are counted", jsSubscriberCounts("stuck", "2 0 3"))
-	page.waitFor("the retention is shown", jsPageContains("Keeps up to 2 messages for 1d."))
+	page.waitFor("the retention is shown", jsPageContains("Keeps up to 2 messages for 7d."))
 	page.checkAccessibility("the streams")
 	page.waitFor("the overview opens", jsOpenTab("Overview"))
 	page.waitFor("the loss is a problem",
