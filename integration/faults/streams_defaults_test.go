@@ -17,7 +17,7 @@ import (
 // TestStreamAtItsDefaultLimitsLosesNothing publishes more than 100,000 small messages for a subscriber that takes none,
 // and then large ones until the 1 GiB is full. The subscriber must get each message that was accepted.
 func TestStreamAtItsDefaultLimitsLosesNothing(t *testing.T) {
-	const smallMessages, largeBytes, maxLargeMessages = 100_050, 1_000_000, 1100
+	const publisherCount, smallMessages, largeBytes, maxLargeMessages = 75, 100_050, 1_000_000, 1100
 	var isUp atomic.Bool
 	var received sync.Map // by message ID
 	var receivedCount atomic.Int64
@@ -46,7 +46,19 @@ func TestStreamAtItsDefaultLimitsLosesNothing(t *testing.T) {
 	})
 	orders := harness.StreamClient{T: t, Cluster: c, Stream: "orders"}
 	orders.WaitForSubscribers("billing")
-	orders.PublishMany(smallMessages, 10)
+	var publishers sync.WaitGroup
+	for range publisherCount {
+		publishers.Go(func() {
+			for range smallMessages / publisherCount {
+				status, response, err := c.Do(0, http.MethodPost, "/publish-stream/orders", nil, []byte("small"))
+				if err := harness.CheckStatus(status, http.StatusAccepted, response, err); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	publishers.Wait()
 	accepted, body := smallMessages, make([]byte, largeBytes)
 	for ; ; accepted++ {
 		status, response, err := c.Do(0, http.MethodPost, "/publish-stream/orders", nil, body)

@@ -257,7 +257,7 @@ func (e *eofTracker) Read(p []byte) (int, error) {
 		return 0, e.err
 	}
 	n, err := e.Reader.Read(p)
-	e.sawEOF = err == io.EOF // Read returns io.EOF unwrapped
+	e.sawEOF = err == io.EOF //nolint:errorlint // Read returns io.EOF unwrapped
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = e.upload.explainEOF(err)
 	}
