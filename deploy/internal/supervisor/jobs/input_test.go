@@ -30,6 +30,19 @@ func TestRefusedInputFailsTheRunBeforeItStarts(t *testing.T) {
 	}
 }
 
+// A refused run ends while StartRun may still be returning.
+func TestRefusedRunKeepsItsName(t *testing.T) {
+	t.Parallel()
+	request := job.Request{Environments: []job.Variable{{Name: "PS4", Value: "x"}}}
+	for range 200 {
+		r, _ := startScriptRun(t, "hasty", "true", request)
+		r.runGoroutines.Wait()
+		if run := r.runStates.Run("hasty"); run.State != wire.LocalRunFailed {
+			t.Fatalf("the run is %+v, want it failed", run)
+		}
+	}
+}
+
 func TestCallerVariablesStayData(t *testing.T) {
 	t.Parallel()
 	const value = "$(echo a); `echo b` ${HOME} {port} '\"\n*"

@@ -138,14 +138,15 @@ func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 	rn.jobPresence = jobPresent
 	state.State = wire.LocalRunPending
 	state.Detail = ""
-	if jobExists && !r.stopping {
-		rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
-		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
-	} else {
+	if !jobExists || r.stopping {
 		rn.jobPresence = jobAbsent
 		state.Detail = "its job is not loaded: run `slimfaas up` in the job's directory"
+		r.runStates.Publish(state)
+		return
 	}
-	r.runStates.Publish(state)
+	r.runStates.Publish(state) // first, because a run that is refused at once builds its result on this state
+	rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
+	r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 }
 
 // DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's leadership term; a
