@@ -41,7 +41,7 @@ func TestInterruptedAndCancelledRuns(t *testing.T) {
 	wantRun := func(id, state string, attempts int, output string) harness.RunStatus {
 		t.Helper()
 		run := jobs.WaitForRun("billing", id, "Succeeded", "Failed", "Cancelled")
-		if run.State != state || int(run.Attempts) != attempts || run.Output == nil || *run.Output != output {
+		if run.State != state || run.Attempts != attempts || run.Output == nil || *run.Output != output {
 			t.Errorf("run = %+v, want %s after %d attempts with the output %q", run, state, attempts, output)
 		}
 		return run

@@ -57,9 +57,9 @@ func sendAsVisitor(t *testing.T, method, address, path string, headers ...string
 	return sendWithBody(t, method, address, path, "", headers...)
 }
 
-func sendWithBody(t *testing.T, method, address, path, requestBody string, headers ...string) (status int, body string) {
+func sendWithBody(t *testing.T, method, address, path, content string, headers ...string) (status int, body string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, strings.NewReader(requestBody))
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, strings.NewReader(content))
 	if err != nil {
 		return 0, err.Error()
 	}

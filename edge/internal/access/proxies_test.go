@@ -124,7 +124,7 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 	}
 }
 
-// Trust lets a proxy name its client. Unless that client has permissions of its own, the request has no more than before.
+// Trust lets a proxy name its client. Unless that client has permissions of its own, the request gains none.
 func TestTrustingProxyGrantsNothing(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 53))

@@ -92,7 +92,7 @@ func (k *Keys) read() (file *keyFile, isUnusable bool) {
 	return file, false
 }
 
-// reload replaces the keys with those that the file has. A file that is being replaced is missing or empty for a moment,
+// reload replaces the keys with those in the file. A file that is being replaced is missing or empty for a moment,
 // so such a file revokes all keys only when it is seen twice in a row.
 func (k *Keys) reload() {
 	file, isUnusable := k.read()

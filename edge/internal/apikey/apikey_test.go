@@ -125,7 +125,8 @@ func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 		}
 	}
 	holders, diagnostics := parse("ci " + ciHash)
-	if len(diagnostics.problems) > 0 || len(diagnostics.warnings) != 1 || strings.Contains(diagnostics.warnings[0], ciHash) ||
+	if len(diagnostics.problems) > 0 || len(diagnostics.warnings) != 1 ||
+		strings.Contains(diagnostics.warnings[0], ciHash) ||
 		holders[sha256.Sum256([]byte(ciHash))] != "ci" {
 		t.Errorf("64 hexadecimal digits: %d keys, %q, want one key and a warning", len(holders), diagnostics)
 	}

@@ -74,7 +74,7 @@ func startWithOutput(t *testing.T, annotations map[string]string) *edgetest.Edge
 	return e
 }
 
-// navigate sends the headers of Chromium for a typed URL from an internal address. changes alternate between the name of
+// navigate sends Chromium's headers for a typed URL from an internal address. changes alternate between the name of
 // a header and another value.
 func navigate(e *edgetest.Edge, method, url string, changes ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, url, nil)

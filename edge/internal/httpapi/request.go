@@ -28,7 +28,7 @@ type RequestInfo struct {
 	Function *replica.Function
 	// Port is set together with Function if the request arrived on one of the function's own ports.
 	Port *replica.Port
-	// ProjectPort is set if the request arrived on a port of a local stack or project. Route then holds the translated name.
+	// ProjectPort is set if the request arrived on a port of a local stack or project. Route then has the translated name.
 	ProjectPort *projects.Port
 	// IsFromRelay is true if the caller is a replica whose X-Forwarded-For, -Proto and -Host reach the function.
 	IsFromRelay bool

@@ -122,7 +122,7 @@ func scanWithLsof(ctx context.Context, groups []int) owners {
 	defer cancel()
 	// With -b, lsof avoids the calls that block on a stalled mount, and -w silences its warnings about that.
 	// The directory of each process is selected too, so that ancestors without a connection are listed.
-	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-FgRn", "-iTCP", "-dcwd").Output() // fails if none match
+	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-FgRn", "-iTCP", "-dcwd").Output() // may fail in part
 	return parseLsof(string(out), groups)
 }
 
