@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // maxEnvFileWarnings limits the warnings about one env file, which may be the wrong file altogether.
@@ -65,7 +66,7 @@ func reloadEnvironment(
 	inherited := NewVariables(inheritedEnv)
 	preferred := Variables{}
 	if isImplicit {
-		for name, value := range inherited.withoutAssigned() {
+		for name, value := range inherited.shadowing(content) {
 			preferred[name] = escapePlaceholders(value)
 		}
 	}
@@ -91,6 +92,19 @@ func (v Variables) withoutAssigned() Variables {
 	return v
 }
 
+// shadowing returns those of the shell's variables that take precedence over an implicit env file. A line such as
+// PATH=bin:${PATH} already includes the shell's value, so it stays in effect.
+func (v Variables) shadowing(content string) Variables {
+	marks := Variables{}
+	for name := range v {
+		marks[name] = "\x00" + name + "\x00" // no file can hold a NUL
+	}
+	values, _ := parseEnvFile(content, nil, marks)
+	v = v.withoutAssigned()
+	maps.DeleteFunc(v, func(name, _ string) bool { return strings.Contains(values[name], marks[name]) })
+	return v
+}
+
 // describeInvalidLines returns warnings and not errors, because other tools skip the lines that they cannot parse too.
 func describeInvalidLines(path string, invalidLines []invalidLine) (warnings []Problem) {
 	for i, invalidLine := range invalidLines {
@@ -107,10 +121,11 @@ func describeInvalidLines(path string, invalidLines []invalidLine) (warnings []P
 	return warnings
 }
 
-// readEnvFileIfRequired returns the content of an env file. The absence of an optional one is no error.
+// readEnvFileIfRequired returns the content of an env file. The absence of an optional one is no error, and nor is a
+// directory in its place, such as a virtual environment of Python.
 func readEnvFileIfRequired(path string) (string, error) {
 	content, err := readFileWithLimit(path)
-	if errors.Is(err, fs.ErrNotExist) && isProcfileEnv(path) {
+	if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EISDIR)) && isProcfileEnv(path) {
 		return "", nil
 	}
 	return content, err
@@ -164,8 +179,9 @@ func (m *Manifest) ShadowWarnings(environ []string) (warnings []Problem) {
 		}
 		content, _ := readFileWithLimit(file) // m.Broken has the error
 		values, _ := parseEnvFile(content, nil, shell)
+		shadowing := shell.shadowing(content)
 		maps.DeleteFunc(unescapePlaceholders(values), func(name, value string) bool {
-			shellValue, isSet := shell[name]
+			shellValue, isSet := shadowing[name]
 			return !isSet || shellValue == value
 		})
 		winner := "this file takes precedence, because the manifest names it"

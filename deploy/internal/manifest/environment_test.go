@@ -178,6 +178,28 @@ func TestEnvFileBesideProcfileIsOptional(t *testing.T) {
 	}
 }
 
+func TestDirectoryBesideProcfileIsNoEnvFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "Procfile"), "web: x\n")
+	if err := os.Mkdir(filepath.Join(dir, ".env"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	p, readWarnings := readAsSupervisor(t, dir)
+	if _, _, err := p.Functions[0].LoadEnvironment(nil); len(readWarnings) > 0 || err != nil {
+		t.Errorf("problems = %v on reading, and %v on starting, want none", readWarnings, err)
+	}
+}
+
+func TestImplicitEnvFileExtendsShellVariable(t *testing.T) {
+	t.Parallel()
+	f := Function{EnvironmentFile: writeEnvFile(t, "PATH=bin:${PATH}\nDB=${PATH}\n"), EnvironmentFileIsImplicit: true}
+	got, _, _ := f.LoadEnvironment([]string{"PATH=/bin", "DB=real"})
+	if want := (Variables{"PATH": "bin:/bin", "DB": "real"}); !maps.Equal(got, want) {
+		t.Errorf("environment = %q, want %q", got, want)
+	}
+}
+
 func TestSingleQuotesProtectPlaceholders(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -34,7 +34,11 @@ func parseScript(text string) *syntax.File {
 }
 
 func parseShell(text string, options ...syntax.ParserOption) *syntax.File {
-	for _, language := range []syntax.LangVariant{syntax.LangPOSIX, syntax.LangBash} {
+	languages := []syntax.LangVariant{syntax.LangPOSIX, syntax.LangBash}
+	if strings.Contains(text, "((") { // POSIX would read bash's arithmetic as commands in two subshells
+		slices.Reverse(languages)
+	}
+	for _, language := range languages {
 		parser := syntax.NewParser(append(options, syntax.Variant(language))...)
 		if file, err := parser.Parse(strings.NewReader(text), ""); err == nil {
 			return file

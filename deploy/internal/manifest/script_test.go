@@ -105,3 +105,10 @@ func FuzzCheckCommand(f *testing.F) {
 		}
 	})
 }
+
+func TestArithmeticOfBashIsNoOption(t *testing.T) {
+	t.Parallel()
+	if m := readCommands(t, `[bash, -c, "x=3; (( -1 < x )) && server"]`); len(m.Broken) > 0 {
+		t.Errorf("errors = %v, want none", m.Broken)
+	}
+}
