@@ -54,6 +54,7 @@ func TestCallSucceedsOnlyWithACompleteResponse(t *testing.T) {
 		"short 202":           {"202 Accepted\r\nContent-Length: 8\r\n\r\nhalf", "", closes, ""},
 		"reset":               {untilClose, "", resets, wire.ReasonConnectionReset},
 		"reset, body ignored": {"200 OK\r\nConnection: close\r\nContent-Length: 8\r\n\r\nhalf", "body", resets, ""},
+		"reset by Python":     {"200 OK\r\nServer: BaseHTTP/0.6\r\nContent-Length: 8\r\n\r\nhalf", "body", resets, ""},
 		"late with a length":  {short, "", hangs, "within 1s"},
 		"late without one":    {untilClose, "", hangs, "within 1s"},
 	} {

@@ -160,7 +160,8 @@ func (s *sendState) discardBody(resp *http.Response) {
 	}
 	_, err := io.Copy(io.Discard, resp.Body)
 	// A server that closes a connection with an unread request body resets it, which discards the end of its response.
-	hasIgnoredBody := s.body.Size > 0 && resp.Close && errors.Is(err, syscall.ECONNRESET)
+	closes := resp.Close || upstream.KeepsUnreadBody(resp.Header) // such a server hangs up on what it takes for a request
+	hasIgnoredBody := s.body.Size > 0 && closes && errors.Is(err, syscall.ECONNRESET)
 	if !hasIgnoredBody {
 		s.bodyErr = err
 	}
