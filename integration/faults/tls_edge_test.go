@@ -72,7 +72,16 @@ func TestTLSAtTheEdge(t *testing.T) {
 	if res.StatusCode != http.StatusOK {
 		t.Errorf("the function returned %d", res.StatusCode)
 	}
-	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != httpsURL {
-		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, httpsURL)
+	stackURL := fmt.Sprint("https://127.0.0.1:", c.Ports()["edge-0"]["stack"])
+	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != stackURL {
+		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, stackURL)
+	}
+	onStackPort, err := certSource.Client().Get(stackURL + "/function/hello/")
+	if err != nil {
+		t.Fatalf("calling the function at SLIMFAAS_URL: %v", err)
+	}
+	defer onStackPort.Body.Close()
+	if onStackPort.StatusCode != http.StatusOK {
+		t.Errorf("at SLIMFAAS_URL, the function returned %d", onStackPort.StatusCode)
 	}
 }
