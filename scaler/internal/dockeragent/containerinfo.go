@@ -85,6 +85,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		ExitedAt:         engine.ParseTime(c.State.FinishedAt),
 		ExitCode:         c.State.ExitCode,
 		OOMKilled:        c.State.OOMKilled,
+		StartError:       c.State.Error,
 		IsBeingRecreated: info.compose.HasTemporaryName,
 		StopTimeout:      stopTimeoutOf(c.Config),
 		AutoRemove:       c.HostConfig.AutoRemove,

@@ -109,6 +109,7 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	}
 	if before.Service != after.Service && d.hasSynced { // the container is new or gone
 		hasChanged := d.deployments.UpdateDependsOn()
+		affectsFunctions = d.endStopsByCompose(now, after.Container)
 		if hasChanged || !d.deployments.DependsOn(cmp.Or(before.Key, after.Key)).IsEmpty() {
 			d.cachedGraph = nil
 			affectsFunctions = true

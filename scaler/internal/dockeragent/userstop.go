@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,4 +25,17 @@ func (d *Driver) endUserStop(request wire.LocalOperatorWake) error {
 	w.planner.EndUserStops(time.UnixMilli(request.UnixMs))
 	d.publishWorkload(w)
 	return nil
+}
+
+// endStopsByCompose lets wakes start the functions that Compose has stopped in order to create c, and reports whether
+// there are any. Compose does not start them again after `up --no-start`, or if it gives up waiting for c. The caller
+// holds d.mu.
+func (d *Driver) endStopsByCompose(now time.Time, c compose.Container) bool {
+	dependents := d.deployments.StoppedFor(c)
+	for _, key := range dependents {
+		if w := d.workloads[workloadKey{key.Project, key.Service}]; w != nil {
+			w.planner.EndRecentStops(now)
+		}
+	}
+	return len(dependents) > 0
 }

@@ -448,7 +448,9 @@ func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConn
 		if w == nil && !isFirstSyncOfConnection && !label.InNamespace(list[i].Labels, d.opts.Namespace) {
 			continue // it belongs to another installation, and labels never change
 		}
-		if isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) || !w.containers[id].matchesListing(&list[i]) {
+		// Neither an event nor the listing shows the failed start that ends a user's stop.
+		if isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) || w.isKeptStopped() ||
+			!w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}
 	}

@@ -21,17 +21,20 @@ type Entry struct {
 	Service   string
 	Condition Condition
 	IsOneShot bool
+	// Restarts means that Compose stops the dependent before it replaces the service.
+	Restarts bool
 }
 
 // ParseDependsOn returns the entries of the label LabelDependsOn.
 func ParseDependsOn(label string) (entries []Entry) {
 	for text := range strings.SplitSeq(label, ",") {
 		service, options, _ := strings.Cut(text, ":")
-		condition, _, _ := strings.Cut(options, ":")
+		condition, restart, _ := strings.Cut(options, ":")
 		entry := Entry{
 			Service:   service,
 			Condition: NeedsReady,
 			IsOneShot: condition == "service_completed_successfully",
+			Restarts:  restart == "true",
 		}
 		if condition == "service_started" {
 			entry.Condition = NeedsStarted
@@ -41,6 +44,20 @@ func ParseDependsOn(label string) (entries []Entry) {
 		}
 	}
 	return entries
+}
+
+// StoppedFor returns the services that Compose has stopped in order to create c.
+func (t *Tracker) StoppedFor(c Container) (dependents []Key) {
+	if !c.isReplacement {
+		return nil
+	}
+	restartsWithIt := func(entry Entry) bool { return entry.Restarts && entry.Service == c.Service }
+	for key, record := range t.dependsOn {
+		if key.Project == c.Project && slices.ContainsFunc(record.Entries(), restartsWithIt) {
+			dependents = append(dependents, key)
+		}
+	}
+	return dependents
 }
 
 // ServicesOf returns the services that entries name.

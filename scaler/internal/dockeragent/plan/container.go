@@ -46,6 +46,8 @@ type Container struct {
 	StartedAt, ExitedAt time.Time
 	ExitCode            int
 	OOMKilled           bool // the kernel killed one of its processes for lack of memory
+	// StartError is the engine's error for a start that has failed.
+	StartError string
 	// WasStopRequested means that the engine attributes the last exit to a request, which may be the agent's own. Only
 	// newer versions of Podman report this.
 	WasStopRequested bool

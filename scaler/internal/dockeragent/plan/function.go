@@ -294,6 +294,9 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 		ctr.failureCount = 0
 		ctr.lastError = ""
 	}
+	if c.StartError != "" && c.StartError != old.StartError && ctr.isKeptStopped() { // as after a failed `docker restart`
+		f.release(ctr)
+	}
 }
 
 // IsAsleep reports whether a container is stopped or paused as intended, with its last exit already classified.

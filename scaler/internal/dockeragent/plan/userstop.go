@@ -48,6 +48,16 @@ func (f *Function) EndUserStops(wokenAt time.Time) {
 	}
 }
 
+// maxComposeStepGap is how long Compose may take from the stop of a dependent to the creation of its new dependency.
+const maxComposeStepGap = 10 * time.Second
+
+// EndRecentStops is EndUserStops for stops that have turned out to be Compose's own. An earlier stop is the user's.
+func (f *Function) EndRecentStops(now time.Time) {
+	if since := f.originalsStoppedSince(); since.IsZero() || now.Sub(since) < maxComposeStepGap {
+		f.EndUserStops(now)
+	}
+}
+
 // keepStopped records that the user stopped or paused a container, which is no longer wanted.
 func (f *Function) keepStopped(ctr *trackedContainer, stoppedAt time.Time) {
 	if !ctr.IsClone && stoppedAt.After(f.operatorWakeAt) {
@@ -73,9 +83,9 @@ func (f *Function) hasWantedOriginal() bool {
 
 // mayEndEarlierStop reports whether a container's exit may be the end of a stop that began before the agent did, such
 // as a sleep by its predecessor. Docker begins each stop with a signal, which the agent then has not seen. Podman
-// reports no such signal.
+// reports no such signal, so there any exit within the grace period counts.
 func (f *Function) mayEndEarlierStop(ctr *trackedContainer) bool {
-	if f.EngineIsPodman || ctr.stopSignalAt.After(ctr.StartedAt) {
+	if ctr.stopSignalAt.After(ctr.StartedAt) {
 		return false
 	}
 	return ctr.StartedAt.Before(ctr.foundRunningAt) &&

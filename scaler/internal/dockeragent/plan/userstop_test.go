@@ -62,6 +62,23 @@ func TestOperatorsWakeEndsOnlyEarlierStops(t *testing.T) {
 	sim.exit("a", 0, true).scale(1).advance(delayAfterUserStop).expectReplicasAndActions(1, "start a")
 }
 
+func TestFailedStartEndsTheStop(t *testing.T) {
+	t.Parallel()
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true).expectKeptStopped(true)
+	sim.containers["a"].StartError = "bind source path does not exist"
+	sim.observe("a")
+	sim.expectKeptStopped(false).scale(1).advance(time.Hour).expectReplicasAndActions(1, "start a")
+}
+
+func TestOnlyARecentStopIsComposes(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
+		sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true).advance(age)
+		sim.function.EndRecentStops(sim.now)
+		sim.expectKeptStopped(want)
+	}
+}
+
 func TestStopOfLastRunningOriginalKeepsSleepingOnesStopped(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStartByUser("a").createAndStartByUser("b")
