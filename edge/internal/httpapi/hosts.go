@@ -27,7 +27,8 @@ func (a *API) checkHostServesOwnRoutes(
 	if a.StrictOrigins && a.allowsHost(route.Route{}, name) { // SlimFaas/OwnHosts replaces EDGE_OWN_HOSTS
 		return true
 	}
-	if a.refuseIfHostIsVacant(w, r) {
+	isReleased := a.ReservedHosts != nil && a.ReservedHosts.IsLoaded() && !a.ReservedHosts.Covers(name)
+	if !isReleased && a.refuseIfHostIsVacant(w, r) {
 		return false
 	}
 	refusal := validate.NotFound()
