@@ -275,8 +275,10 @@ func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 		syscall.SIGINT)
 }
 
+const dashboardPattern = `dashboard: (http://[^/\s]+)`
+
 // dashboardURL returns the address of the second port, as `up` prints it.
 func (u *Up) dashboardURL() string {
 	u.t.Helper()
-	return u.awaitOutput(`dashboard: (http://[^/\s]+)`)[1]
+	return u.awaitOutput(dashboardPattern)[1]
 }

@@ -245,7 +245,7 @@ func TestSuggestedCommandsWorkInEveryDirectory(t *testing.T) {
 		problem{"A schedule of job", "logs nightly@"},
 		problem{"A schedule of cron", "explain cron@"})...)
 	commands = append(commands, a.collect(first, "ls")...)
-	operator := first.machine.withEnv("SLIMFAAS_URL=" + first.dashboardURL())
+	operator := first.machine.withEnv("SLIMFAAS_URL=" + first.dashboard)
 	report, _ := operator.Command(t.Context(), "/", "edge", "doctor").Output()
 	if text := string(report); !strings.Contains(text, "Run `edge logs crash-2`") || strings.Contains(text, "`slimfaas ") {
 		t.Errorf("the edge's doctor does not suggest its own commands:\n%s", report)

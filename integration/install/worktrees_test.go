@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,7 +30,8 @@ jobs:
 // checkout is a project directory that runs with `up -d`.
 type checkout struct {
 	*Up
-	who string
+	who       string
+	dashboard string // the address of the second port, once it has started
 }
 
 func newCheckout(t *testing.T, m Machine, dir string) *checkout {
@@ -66,6 +68,9 @@ func (c *checkout) start(flags ...string) string {
 	c.forget("api.url")
 	c.forget("worker.url")
 	output := c.runCLI(append([]string{"up", "-d"}, flags...)...)
+	if match := regexp.MustCompile(dashboardPattern).FindStringSubmatch(output); match != nil {
+		c.dashboard = match[1]
+	}
 	c.URL = c.awaitFile("api.url")
 	if url := c.awaitFile("worker.url"); url != c.URL {
 		c.t.Fatalf("the function has SLIMFAAS_URL %s, and the worker %s", c.URL, url)
