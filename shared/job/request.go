@@ -93,8 +93,8 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 	}
 	if len(run.Args) > 0 && c.ArgsChooseProgram && caller.IsExternal() {
 		return Run{}, invalidField("Args", strings.Join(run.Args, " "), "none from an external caller, because they "+
-			"would choose the program that this job runs (its owner can put the program into entrypoint on Docker, "+
-			"or into command on Kubernetes)")
+			"would choose the program that this job runs (its owner can put the program into command on Kubernetes, "+
+			"or into entrypoint on Docker, without a command if the image has that entrypoint too)")
 	}
 	for i, arg := range run.Args {
 		if strings.ContainsRune(arg, 0) {
