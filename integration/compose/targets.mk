@@ -7,10 +7,10 @@ STACK_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/do
     $(root)/bin/compose-conformance.test -test.v -test.run "$(or $(RUN),$(if $(SHORT),^TestConformance,.))" -test.timeout 5m) && \
   $(root)/bin/compose-e2e.test $(short) -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" \
     $(if $(SKIP),-test.skip "^TestCompose$$/$(SKIP)") -test.timeout $(COMPOSE_TIMEOUT)
-ALLINONE_TESTS = export COMPOSE="$(COMPOSE)" && \
+ALLINONE_TESTS = export COMPOSE="$(COMPOSE)" SLIMFAAS_BIN=$(root)/bin && \
   cd allinone && $(root)/bin/allinone-e2e.test $(short) -test.v -test.run "$(or $(RUN),.)" \
     $(if $(SKIP),-test.skip "$(SKIP)") -test.timeout $(COMPOSE_TIMEOUT)
-PODMAN_TESTS = cd allinone && \
+PODMAN_TESTS = export SLIMFAAS_BIN=$(root)/bin && cd allinone && \
   $(root)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile|TestStopByUser|TestSitesWake|TestLocalFunction)" -test.timeout 10m
 
 # The private engine has no network, so node-postgres is installed beforehand.
@@ -22,7 +22,7 @@ $(POOL): integration/install/testdata/pool/package.json
 
 # Use the running engine if there is one, CURRENT_ENGINES is not set, and port 30021 is free. Otherwise engine.sh starts
 # a private one, or two for the short suite, whose halves mostly wait. They do not overlap while time limits are enforced.
-e2e-compose: image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp, SKIP=regexp
+e2e-compose: build image-programs $(POOL) ## test docker-compose.yaml on a real Docker engine (needs root); RUN=regexp, SKIP=regexp
 	@cd scaler && go test -c -o $(root)/bin/compose-conformance.test \
 	  ./internal/dockeragent
 	@cd integration && go test -c -tags compose -o $(root)/bin/compose-e2e.test ./compose && \
