@@ -17,8 +17,8 @@ import (
 // jsReloads counts the reloads of a tab that it has seen, and is true from the fifth on.
 const jsReloads = `(window.isCounted ||= ++sessionStorage.loads || (sessionStorage.loads = 1), sessionStorage.loads > 5)`
 
-// TestWaitingPageShowsOutputOnlyToDeveloper needs a real browser, whose reloads have other headers than its first load.
-func TestWaitingPageShowsOutputOnlyToDeveloper(t *testing.T) {
+// TestWaitingPageLeadsDeveloperToOutput needs a real browser, whose reloads have other headers than its first load.
+func TestWaitingPageLeadsDeveloperToOutput(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("Node.js is not installed")
 	}
@@ -42,13 +42,21 @@ func TestWaitingPageShowsOutputOnlyToDeveloper(t *testing.T) {
 	own := "http://app.localhost:" + port + "/"
 
 	page := b.openURL(own)
-	page.waitFor("the typo is shown", jsPageContains(output))
-	page.waitFor("it is still shown after five reloads", jsReloads+" && "+jsPageContains(output))
+	linksOnly := jsPageContains("output in the dashboard") + " && !" + jsPageContains(output)
+	page.waitFor("the failure is shown", jsPageContains("failed to start")+" && "+linksOnly)
+	page.waitFor("it is still shown after five reloads", jsReloads+" && "+linksOnly)
 	page.waitFor("the developer is not sent to an administrator", "!"+jsPageContains("administrator"))
 	page.saveForReview("waiting page")
 	onPort := b.openURL("http://127.0.0.1:" + ownPort + "/")
-	onPort.waitFor("a reload on the function's port shows it", "document.referrer !== '' && "+jsPageContains(output))
+	onPort.waitFor("a reload on the function's port shows it", "document.referrer !== '' && "+linksOnly)
+	link, err := evaluate[string](onPort, "document.querySelector('a').href")
+	if err != nil {
+		t.Fatal(err)
+	}
 	onPort.close()
+	dashboard := b.openURL(link)
+	dashboard.waitFor("the dashboard shows the typo", jsPageContains(output))
+	dashboard.close()
 
 	otherSite := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprint(w, "<!doctype html><title>other</title>")
@@ -70,7 +78,7 @@ func TestWaitingPageShowsOutputOnlyToDeveloper(t *testing.T) {
 	} {
 		for _, dest := range []string{"document", "iframe"} {
 			body := getAsNavigation(t, "http://127.0.0.1:"+address+"/", host, dest)
-			if strings.Contains(body, output) != (host == "app.localhost" && dest == "document") {
+			if strings.Contains(body, output) {
 				t.Errorf("a same-origin %s under %s gets: %s", dest, host, body)
 			}
 		}

@@ -130,7 +130,7 @@ func renderBuiltinPage(data WaitingPageData) string {
 		class = "failed"
 		state = "failed to start"
 		detail = "If this continues, contact the site's administrator."
-		if data.Reason != "" || data.Output != "" {
+		if data.Reason != "" || data.Output != "" || data.dashboardLink != "" {
 			detail = "" // the reader is the administrator
 		}
 	case data.Holder != "":
