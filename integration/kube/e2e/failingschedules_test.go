@@ -75,7 +75,7 @@ func TestDoctorReportsStoppedSchedules(t *testing.T) {
 		}
 		return nil
 	})
-	manifest := job("image", "demo-function:dev", "nowhere:dev") + job("command", "args:", "command: [/mistyped], args:") +
+	manifest := job("image", "demo-function:dev", "nowhere:dev") + job("command", "[/demo-function]", "[/mistyped]") +
 		job("secret", "args:", "envFrom: [{secretRef: {name: nightly-credentials}}], args:") +
 		job("volume", "args:", "volumeMounts: [{name: keys, mountPath: /keys}], args:",
 			"restartPolicy:", "volumes: [{name: keys, secret: {secretName: nightly-keys}}]\n          restartPolicy:") +

@@ -32,7 +32,9 @@ spec:
         spec:
           restartPolicy: Never
           terminationGracePeriodSeconds: 1
-          containers: [{name: main, image: "slimfaas/demo-function:dev", args: %s, resources: {requests: {cpu: 1m, memory: 8Mi}}}]
+          containers:
+            - {name: main, image: "slimfaas/demo-function:dev", command: [/demo-function], args: %s,
+               resources: {requests: {cpu: 1m, memory: 8Mi}}}
 `, name, maxParallelRuns, args)
 }
 
