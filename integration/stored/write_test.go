@@ -287,8 +287,8 @@ func (s *stack) dataFingerprint(path string) string {
 	return header.Get("ETag") + " " + digest(strings.NewReader(string(content)))
 }
 
-// recordResponse adds the response to GET path to the index. It drops the list of attempts, which edges keep
-// only in memory.
+// recordResponse adds the response to GET path to the index. It drops what edges keep only in memory: the list of
+// attempts, and the method and path of a finished call.
 func (w fixtureWriter) recordResponse(path string) {
 	w.t.Helper()
 	resp := w.getJSON(path)
@@ -301,6 +301,10 @@ func (w fixtureWriter) recordResponse(path string) {
 	if fields, ok := resp.(map[string]any); ok {
 		if _, hasAttempts := fields["Attempts"].([]any); hasAttempts {
 			delete(fields, "Attempts")
+		}
+		if state := fields["State"]; state == "Succeeded" || state == "Cancelled" {
+			delete(fields, "Method")
+			delete(fields, "Path")
 		}
 	}
 	w.Responses[path] = resp
