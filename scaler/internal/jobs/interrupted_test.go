@@ -27,6 +27,7 @@ type oneRunWorld struct {
 	lock   sync.Mutex
 	record *wire.JobRun
 	starts []string
+	exists bool // since the last start; an orchestrator then ignores another
 }
 
 func (w *oneRunWorld) ListJobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
@@ -52,12 +53,19 @@ func (w *oneRunWorld) ChangeJobs(_ context.Context, changes []*wire.JobChange) (
 func (w *oneRunWorld) StartRun(_ context.Context, request orchestrator.RunRequest) error {
 	w.lock.Lock()
 	defer w.lock.Unlock()
+	if w.exists {
+		return nil
+	}
+	w.exists = true
 	w.starts = append(w.starts, fmt.Sprintf("after %d with %d retries", request.PriorAttempts, request.Spec.BackoffLimit))
 	w.cache.RunChanged(w.state(orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: request.PriorAttempts + 1}))
 	return nil
 }
 
 func (w *oneRunWorld) DeleteRun(context.Context, string, uint64) error {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.exists = false
 	w.cache.RunChanged(w.state(orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Output: "last words"}))
 	w.cache.RunDeleted(w.name)
 	return nil
