@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/keys"
@@ -40,9 +42,10 @@ type orchestratorConfig struct {
 	Kind           string   `env:"ORCHESTRATOR" envDefault:"process" alias:"SlimFaas__Orchestrator" doc:"Orchestrator that runs the functions: process (the local supervisor), docker (through scaler docker-driver) or kubernetes."`
 	ProcessSocket  string   `env:"PROCESS_SOCKET" doc:"Path of the local supervisor's Unix socket. Required for the process orchestrator. For the docker orchestrator, it defaults to docker-driver's socket in SCALER_DOCKER_DIR."`
 	Namespaces     []string `env:"NAMESPACES" alias:"SlimFaas__Namespace" doc:"Comma-separated Kubernetes namespaces to watch for functions, or * for all. If empty, the scaler's own namespace. With more than one, functions are named name.namespace. For docker-driver, the value of the SlimFaas/Namespace label to match (default if empty)."`
+	Default        string   `env:"DEFAULT_NAMESPACE" doc:"With several watched namespaces, the one that the short name of an event, stream, job or worker means to a caller outside all environments, if that namespace has the name. If empty, the scaler's own namespace."`
 	Hosts          []string `env:"HOSTS" doc:"Host names (SlimFaas/Host) that each namespace may use for its functions, as comma-separated namespace=host pairs, such as team-a=*.a.example.com,team-b=shop.example.com. A listed namespace may use only its own names. Other namespaces may use any unlisted name; the first to claim a name keeps it."`
 	ServicePorts   []string `env:"SERVICE_PORTS" doc:"Edge ports that the scaler allocates for Kubernetes Services with the SlimFaas/TargetFunction annotation, as comma-separated ports and ranges, such as 21000-21999. SlimFaas/Listen cannot claim them. If empty, no Service is served."`
-	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Allow replicas and job runs to use the private functions, jobs and data of every namespace, and to publish events to all namespaces."`
+	TrustEachOther bool     `env:"NAMESPACES_TRUST_EACH_OTHER" envDefault:"false" doc:"Allow replicas and job runs to use the private functions, jobs and data of every namespace. Events, streams and the names of workers are then common to all namespaces."`
 	OwnNamespace   string   `env:"OWN_NAMESPACE" doc:"Kubernetes namespace that the scaler runs in, which holds its Lease and the other SlimFaas pods. If empty, the pod's namespace, or else the kubeconfig's."`
 	Jobs           string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" secret:"true" doc:"Job definitions as JSON, for jobs that are not defined by a CronJob or a container (docs/guides/jobs.md). On Docker, set it on docker-driver."`
 	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig file. If empty, the scaler uses the pod's service account, or else the kubeconfig that kubectl would use."`
@@ -152,6 +155,21 @@ func (c *config) setOrchestrator(options *app.Options) error {
 	options.Orchestrator = driver
 	options.Namespace = driver.Namespace()
 	options.WatchedNamespaces = driver.WatchedNamespaces()
+	options.DefaultNamespace = strings.TrimSpace(c.Orchestrator.Default)
 	options.RunElection = driver.Elector(options.Name + "_" + rand.Text()).Run
+	return checkDefaultNamespace(options)
+}
+
+// checkDefaultNamespace refuses a default namespace in which no name can ever exist.
+func checkDefaultNamespace(options *app.Options) error {
+	name, watched := options.DefaultNamespace, options.WatchedNamespaces
+	switch {
+	case name == "", name == options.Namespace:
+		return nil
+	case !environment.IsValidNamespace(name):
+		return fmt.Errorf("%sDEFAULT_NAMESPACE: %q is not the name of one namespace, such as production", envPrefix, name)
+	case !slices.Contains(watched, name) && !slices.Contains(watched, "*"):
+		return fmt.Errorf("%[1]sDEFAULT_NAMESPACE: %[2]s is not watched; add it to %[1]sNAMESPACES", envPrefix, name)
+	}
 	return nil
 }

@@ -1937,7 +1937,7 @@ func (x *ListJobsRequest) GetLookup() *JobLookup {
 type JobLookup struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                                 // NAME or NAME.NAMESPACE
-	CallerNamespaces []string               `protobuf:"bytes,2,rep,name=caller_namespaces,json=callerNamespaces,proto3" json:"caller_namespaces,omitempty"` // where the caller runs, trusted or not; they grant nothing
+	CallerNamespaces []string               `protobuf:"bytes,2,rep,name=caller_namespaces,json=callerNamespaces,proto3" json:"caller_namespaces,omitempty"` // where the caller runs, trusted or not; the first selects among namesakes
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }

@@ -6815,7 +6815,8 @@ type FunctionRecord struct {
 	// assigns_ports is set by every scaler that knows about ports. If it is not set, the record says nothing about ports,
 	// and an edge keeps those that the function had.
 	AssignsPorts bool `protobuf:"varint,51,opt,name=assigns_ports,json=assignsPorts,proto3" json:"assigns_ports,omitempty"`
-	// namespace_pods holds the addresses of all pods in the function's namespace, if a port has allow_namespace.
+	// namespace_pods holds the addresses of all pods in the function's namespace, if a port has allow_namespace. The
+	// record of an environment has them too, and lists as replicas the pods that await their address.
 	NamespacePods *Identity `protobuf:"bytes,52,opt,name=namespace_pods,json=namespacePods,proto3" json:"namespace_pods,omitempty"`
 	// services is set in one record, which is named like a job's and is no function. The uninstall hook reads it.
 	Services []*RoutedService `protobuf:"bytes,53,rep,name=services,proto3" json:"services,omitempty"`
@@ -6852,9 +6853,11 @@ type FunctionRecord struct {
 	StoppedBy       string `protobuf:"bytes,155,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
 	StoppedAtUnixMs int64  `protobuf:"varint,156,opt,name=stopped_at_unix_ms,json=stoppedAtUnixMs,proto3" json:"stopped_at_unix_ms,omitempty"`
 	// vacant_hosts is set only in the record named VacantHostsRecord.
-	VacantHosts   []string `protobuf:"bytes,157,rep,name=vacant_hosts,json=vacantHosts,proto3" json:"vacant_hosts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	VacantHosts []string `protobuf:"bytes,157,rep,name=vacant_hosts,json=vacantHosts,proto3" json:"vacant_hosts,omitempty"`
+	// namespace_rules is set only in the record named environment.RulesRecord.
+	NamespaceRules *NamespaceRules `protobuf:"bytes,158,opt,name=namespace_rules,json=namespaceRules,proto3" json:"namespace_rules,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
@@ -7181,6 +7184,74 @@ func (x *FunctionRecord) GetVacantHosts() []string {
 	return nil
 }
 
+func (x *FunctionRecord) GetNamespaceRules() *NamespaceRules {
+	if x != nil {
+		return x.NamespaceRules
+	}
+	return nil
+}
+
+// NamespaceRules is the form of environment.Rules in the function table.
+type NamespaceRules struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	DefaultNamespace string                 `protobuf:"bytes,1,opt,name=default_namespace,json=defaultNamespace,proto3" json:"default_namespace,omitempty"`
+	OwnIsEnvironment bool                   `protobuf:"varint,2,opt,name=own_is_environment,json=ownIsEnvironment,proto3" json:"own_is_environment,omitempty"`
+	Previews         []string               `protobuf:"bytes,3,rep,name=previews,proto3" json:"previews,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *NamespaceRules) Reset() {
+	*x = NamespaceRules{}
+	mi := &file_slimfaas_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceRules) ProtoMessage() {}
+
+func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceRules.ProtoReflect.Descriptor instead.
+func (*NamespaceRules) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *NamespaceRules) GetDefaultNamespace() string {
+	if x != nil {
+		return x.DefaultNamespace
+	}
+	return ""
+}
+
+func (x *NamespaceRules) GetOwnIsEnvironment() bool {
+	if x != nil {
+		return x.OwnIsEnvironment
+	}
+	return false
+}
+
+func (x *NamespaceRules) GetPreviews() []string {
+	if x != nil {
+		return x.Previews
+	}
+	return nil
+}
+
 // FailedStart describes a start after which a replica did not take calls.
 type FailedStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7193,7 +7264,7 @@ type FailedStart struct {
 
 func (x *FailedStart) Reset() {
 	*x = FailedStart{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7276,7 @@ func (x *FailedStart) String() string {
 func (*FailedStart) ProtoMessage() {}
 
 func (x *FailedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7289,7 @@ func (x *FailedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
 func (*FailedStart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FailedStart) GetCause() string {
@@ -7255,7 +7326,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7267,7 +7338,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7280,7 +7351,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7331,7 +7402,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7343,7 +7414,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7356,7 +7427,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7429,7 +7500,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7441,7 +7512,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7454,7 +7525,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7532,7 +7603,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7544,7 +7615,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7557,7 +7628,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Replica) GetName() string {
@@ -7721,7 +7792,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7733,7 +7804,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7746,7 +7817,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7782,7 +7853,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7794,7 +7865,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7807,7 +7878,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7835,7 +7906,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7847,7 +7918,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7860,7 +7931,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -7890,7 +7961,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7902,7 +7973,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7915,7 +7986,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -7975,7 +8046,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7987,7 +8058,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8000,7 +8071,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8084,7 +8155,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8096,7 +8167,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8109,7 +8180,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8135,7 +8206,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8147,7 +8218,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8160,7 +8231,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8181,7 +8252,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8193,7 +8264,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8206,7 +8277,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8243,7 +8314,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8255,7 +8326,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8268,7 +8339,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8305,7 +8376,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8388,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8401,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8367,7 +8438,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8379,7 +8450,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8392,7 +8463,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8438,7 +8509,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8450,7 +8521,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8463,7 +8534,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8542,7 +8613,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8554,7 +8625,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8567,7 +8638,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8602,7 +8673,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8614,7 +8685,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8627,7 +8698,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8698,7 +8769,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8710,7 +8781,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8723,7 +8794,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -8902,7 +8973,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8914,7 +8985,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8927,7 +8998,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -8982,7 +9053,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8994,7 +9065,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9007,7 +9078,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9037,7 +9108,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9049,7 +9120,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9062,7 +9133,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9101,7 +9172,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9113,7 +9184,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9126,7 +9197,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9237,7 +9308,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9249,7 +9320,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9262,7 +9333,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9311,7 +9382,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9323,7 +9394,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9336,7 +9407,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9373,7 +9444,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9385,7 +9456,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9398,7 +9469,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Client) GetFunction() string {
@@ -9439,7 +9510,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9451,7 +9522,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9464,7 +9535,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9513,7 +9584,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9525,7 +9596,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9538,7 +9609,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9655,13 +9726,16 @@ type DemandReport struct {
 	Limits         []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                      // at most 1,000; only with with_trouble
 	// has_leading_scaler is set if a leading scaler has just called this node. It is absent on the bus.
 	HasLeadingScaler bool `protobuf:"varint,111,opt,name=has_leading_scaler,json=hasLeadingScaler,proto3" json:"has_leading_scaler,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The next two have at most 10 entries each, and are set only with with_trouble.
+	SharedStreams  []*NameInNamespaces `protobuf:"bytes,120,rep,name=shared_streams,json=sharedStreams,proto3" json:"shared_streams,omitempty"`    // streams that several environments use
+	AmbiguousNames []*NameInNamespaces `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"` // short names for which outside callers get 409
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9673,7 +9747,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9686,7 +9760,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9808,6 +9882,81 @@ func (x *DemandReport) GetHasLeadingScaler() bool {
 	return false
 }
 
+func (x *DemandReport) GetSharedStreams() []*NameInNamespaces {
+	if x != nil {
+		return x.SharedStreams
+	}
+	return nil
+}
+
+func (x *DemandReport) GetAmbiguousNames() []*NameInNamespaces {
+	if x != nil {
+		return x.AmbiguousNames
+	}
+	return nil
+}
+
+// NameInNamespaces is a name that several namespaces have.
+type NameInNamespaces struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Noun          string                 `protobuf:"bytes,1,opt,name=noun,proto3" json:"noun,omitempty"` // event, stream, job or worker
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Namespaces    []string               `protobuf:"bytes,3,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameInNamespaces) Reset() {
+	*x = NameInNamespaces{}
+	mi := &file_slimfaas_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameInNamespaces) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameInNamespaces) ProtoMessage() {}
+
+func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameInNamespaces.ProtoReflect.Descriptor instead.
+func (*NameInNamespaces) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *NameInNamespaces) GetNoun() string {
+	if x != nil {
+		return x.Noun
+	}
+	return ""
+}
+
+func (x *NameInNamespaces) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NameInNamespaces) GetNamespaces() []string {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
 // LimitReport is a limit or quota that has recently refused a request, or whose idempotency keys are running out.
 type LimitReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9823,7 +9972,7 @@ type LimitReport struct {
 
 func (x *LimitReport) Reset() {
 	*x = LimitReport{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9835,7 +9984,7 @@ func (x *LimitReport) String() string {
 func (*LimitReport) ProtoMessage() {}
 
 func (x *LimitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9848,7 +9997,7 @@ func (x *LimitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReport.ProtoReflect.Descriptor instead.
 func (*LimitReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LimitReport) GetLimit() QueueLimit {
@@ -9906,7 +10055,7 @@ type ScheduleReport struct {
 
 func (x *ScheduleReport) Reset() {
 	*x = ScheduleReport{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9918,7 +10067,7 @@ func (x *ScheduleReport) String() string {
 func (*ScheduleReport) ProtoMessage() {}
 
 func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9931,7 +10080,7 @@ func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleReport.ProtoReflect.Descriptor instead.
 func (*ScheduleReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ScheduleReport) GetCount() uint32 {
@@ -9978,7 +10127,7 @@ type ScheduleFailure struct {
 
 func (x *ScheduleFailure) Reset() {
 	*x = ScheduleFailure{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9990,7 +10139,7 @@ func (x *ScheduleFailure) String() string {
 func (*ScheduleFailure) ProtoMessage() {}
 
 func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10003,7 +10152,7 @@ func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleFailure.ProtoReflect.Descriptor instead.
 func (*ScheduleFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ScheduleFailure) GetJob() string {
@@ -10066,7 +10215,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10078,7 +10227,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10091,7 +10240,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -10122,7 +10271,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10134,7 +10283,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10147,7 +10296,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -10199,7 +10348,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10211,7 +10360,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10224,7 +10373,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -10295,7 +10444,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10307,7 +10456,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10320,7 +10469,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10469,7 +10618,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10481,7 +10630,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10494,7 +10643,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -10538,7 +10687,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10550,7 +10699,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10563,7 +10712,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -10604,7 +10753,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10616,7 +10765,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10629,7 +10778,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -10650,7 +10799,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10662,7 +10811,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10675,7 +10824,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -10703,7 +10852,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10715,7 +10864,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10728,7 +10877,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10800,7 +10949,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10812,7 +10961,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10825,7 +10974,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -10865,7 +11014,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10877,7 +11026,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10890,7 +11039,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -10949,7 +11098,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10961,7 +11110,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10974,7 +11123,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -11022,7 +11171,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11034,7 +11183,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11047,7 +11196,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -11106,7 +11255,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11118,7 +11267,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11131,7 +11280,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -11183,7 +11332,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11195,7 +11344,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11208,7 +11357,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -11248,7 +11397,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11260,7 +11409,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11273,7 +11422,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -11804,7 +11953,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc5\f\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x8c\r\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -11851,7 +12000,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"stopped_by\x18\x9b\x01 \x01(\tR\tstoppedBy\x12,\n" +
 	"\x12stopped_at_unix_ms\x18\x9c\x01 \x01(\x03R\x0fstoppedAtUnixMs\x12\"\n" +
-	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\"Y\n" +
+	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\x12E\n" +
+	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\"\x87\x01\n" +
+	"\x0eNamespaceRules\x12+\n" +
+	"\x11default_namespace\x18\x01 \x01(\tR\x10defaultNamespace\x12,\n" +
+	"\x12own_is_environment\x18\x02 \x01(\bR\x10ownIsEnvironment\x12\x1a\n" +
+	"\bpreviews\x18\x03 \x03(\tR\bpreviews\"Y\n" +
 	"\vFailedStart\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1c\n" +
@@ -12068,7 +12222,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06events\x18\x0e \x01(\rR\x06events\x12%\n" +
 	"\x0eearlier_events\x18\x0f \x01(\rR\rearlierEvents\x12#\n" +
 	"\rserved_events\x18\x10 \x01(\rR\fservedEvents\x12&\n" +
-	"\x0fhas_taken_event\x18\x11 \x01(\bR\rhasTakenEvent\"\xe3\x05\n" +
+	"\x0fhas_taken_event\x18\x11 \x01(\bR\rhasTakenEvent\"\xf1\x06\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -12087,7 +12241,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fremoved_jobs\x18Y \x03(\tR\vremovedJobs\x129\n" +
 	"\tschedules\x18d \x01(\v2\x1b.slimfaas.v1.ScheduleReportR\tschedules\x120\n" +
 	"\x06limits\x18n \x03(\v2\x18.slimfaas.v1.LimitReportR\x06limits\x12,\n" +
-	"\x12has_leading_scaler\x18o \x01(\bR\x10hasLeadingScaler\"\xd2\x01\n" +
+	"\x12has_leading_scaler\x18o \x01(\bR\x10hasLeadingScaler\x12D\n" +
+	"\x0eshared_streams\x18x \x03(\v2\x1d.slimfaas.v1.NameInNamespacesR\rsharedStreams\x12F\n" +
+	"\x0fambiguous_names\x18y \x03(\v2\x1d.slimfaas.v1.NameInNamespacesR\x0eambiguousNames\"Z\n" +
+	"\x10NameInNamespaces\x12\x12\n" +
+	"\x04noun\x18\x01 \x01(\tR\x04noun\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
+	"\n" +
+	"namespaces\x18\x03 \x03(\tR\n" +
+	"namespaces\"\xd2\x01\n" +
 	"\vLimitReport\x12-\n" +
 	"\x05limit\x18\x01 \x01(\x0e2\x17.slimfaas.v1.QueueLimitR\x05limit\x12)\n" +
 	"\x05quota\x18\x02 \x01(\x0e2\x13.slimfaas.v1.ReasonR\x05quota\x12\x1a\n" +
@@ -12362,7 +12524,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(QueueLimit)(0),              // 1: slimfaas.v1.QueueLimit
@@ -12460,64 +12622,66 @@ var file_slimfaas_proto_goTypes = []any{
 	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
 	(*Version)(nil),              // 94: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
-	(*FailedStart)(nil),          // 96: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 97: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 98: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 99: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 100: slimfaas.v1.Replica
-	(*Identity)(nil),             // 101: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 102: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 103: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 104: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 105: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 106: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 107: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 108: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 109: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 110: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 111: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 112: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 113: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 114: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 115: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 116: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 117: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 118: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 119: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 120: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 121: slimfaas.v1.Attempts
-	(*Client)(nil),               // 122: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 123: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 124: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 125: slimfaas.v1.DemandReport
-	(*LimitReport)(nil),          // 126: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 127: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 128: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 129: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 130: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 131: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 132: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 133: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 134: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 135: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 136: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 137: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 138: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 139: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 140: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 141: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 142: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 143: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 144: slimfaas.v1.EventResult
-	nil,                          // 145: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 146: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 147: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 148: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 149: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 150: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 151: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 152: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 153: slimfaas.v1.ReadFileRequest
+	(*NamespaceRules)(nil),       // 96: slimfaas.v1.NamespaceRules
+	(*FailedStart)(nil),          // 97: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 98: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 99: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 100: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 101: slimfaas.v1.Replica
+	(*Identity)(nil),             // 102: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 103: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 104: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 105: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 106: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 107: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 108: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 109: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 110: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 111: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 112: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 113: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 114: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 115: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 116: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 117: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 118: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 119: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 120: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 121: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 122: slimfaas.v1.Attempts
+	(*Client)(nil),               // 123: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 124: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 125: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 126: slimfaas.v1.DemandReport
+	(*NameInNamespaces)(nil),     // 127: slimfaas.v1.NameInNamespaces
+	(*LimitReport)(nil),          // 128: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 129: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 130: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 131: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 132: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 133: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 134: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 135: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 136: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 137: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 138: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 139: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 140: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 141: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 142: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 143: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 144: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 145: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 146: slimfaas.v1.EventResult
+	nil,                          // 147: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 148: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 149: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 150: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 151: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 152: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 153: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 154: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 155: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -12534,14 +12698,14 @@ var file_slimfaas_proto_depIdxs = []int32{
 	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	148, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	149, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	150, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	151, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	149, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	151, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
 	20,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	42,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	150, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	152, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 23: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 24: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -12578,7 +12742,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	64,  // 55: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
 	65,  // 56: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	66,  // 57: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	145, // 58: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	147, // 58: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
 	4,   // 59: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
 	80,  // 60: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	70,  // 61: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
@@ -12587,9 +12751,9 @@ var file_slimfaas_proto_depIdxs = []int32{
 	74,  // 64: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
 	77,  // 65: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
 	79,  // 66: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	99,  // 67: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	122, // 68: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	146, // 69: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	100, // 67: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	123, // 68: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	148, // 69: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
 	71,  // 70: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
 	7,   // 71: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
 	75,  // 72: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
@@ -12600,108 +12764,111 @@ var file_slimfaas_proto_depIdxs = []int32{
 	92,  // 77: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
 	93,  // 78: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
 	94,  // 79: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	100, // 80: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	101, // 80: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	76,  // 81: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
 	9,   // 82: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	98,  // 83: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	101, // 84: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	99,  // 85: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	97,  // 86: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	96,  // 87: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	10,  // 88: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	104, // 89: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	104, // 90: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	103, // 91: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 92: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 93: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	101, // 94: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	102, // 95: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 96: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	147, // 97: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 98: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	106, // 99: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	94,  // 100: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	105, // 101: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 102: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	100, // 103: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 104: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 105: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	115, // 106: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	113, // 107: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	114, // 108: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	114, // 109: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	124, // 110: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	123, // 111: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	123, // 112: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	117, // 113: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	116, // 114: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	119, // 115: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 116: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	122, // 117: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 118: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	132, // 119: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 120: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	131, // 121: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	151, // 122: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	130, // 123: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	129, // 124: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	127, // 125: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	126, // 126: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	1,   // 127: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 128: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	128, // 129: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	128, // 130: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 131: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	134, // 132: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	133, // 133: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 134: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	138, // 135: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 136: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	152, // 137: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	142, // 138: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	144, // 139: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 140: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 141: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 142: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 143: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 144: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 145: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 146: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	67,  // 147: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 148: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 149: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	148, // 150: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	153, // 151: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	107, // 152: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 153: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 154: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 155: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 156: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 157: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 158: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 159: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 160: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 161: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 162: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 163: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 164: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	125, // 165: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 166: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 167: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	150, // 168: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 169: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	108, // 170: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 171: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 172: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 173: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 174: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 175: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 176: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	159, // [159:177] is the sub-list for method output_type
-	141, // [141:159] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	99,  // 83: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	102, // 84: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	100, // 85: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	98,  // 86: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	97,  // 87: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	96,  // 88: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	10,  // 89: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	105, // 90: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	105, // 91: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	104, // 92: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 93: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 94: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	102, // 95: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	103, // 96: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 97: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	149, // 98: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 99: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	107, // 100: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	94,  // 101: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	106, // 102: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 103: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	101, // 104: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 105: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 106: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	116, // 107: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	114, // 108: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	115, // 109: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	115, // 110: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	125, // 111: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	124, // 112: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	124, // 113: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	118, // 114: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	117, // 115: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	120, // 116: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 117: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	123, // 118: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 119: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	134, // 120: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 121: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	133, // 122: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	153, // 123: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	132, // 124: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	131, // 125: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	129, // 126: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	128, // 127: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	127, // 128: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	127, // 129: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 130: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 131: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	130, // 132: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	130, // 133: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 134: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	136, // 135: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	135, // 136: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 137: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	140, // 138: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 139: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	154, // 140: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	144, // 141: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	146, // 142: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 143: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 144: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 145: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 146: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 147: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 148: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 149: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 150: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 151: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 152: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	150, // 153: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	155, // 154: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	108, // 155: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 156: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 157: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 158: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 159: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 160: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 161: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 162: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 163: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 164: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 165: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 166: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 167: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	126, // 168: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 169: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 170: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	152, // 171: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 172: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	109, // 173: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 174: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 175: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 176: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 177: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 178: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 179: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	162, // [162:180] is the sub-list for method output_type
+	144, // [144:162] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12752,17 +12919,17 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[83].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[123].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[124].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[130].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[84].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[125].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[126].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[132].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   134,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -276,10 +276,12 @@ func (x *WorkerFunction) GetListsStreams() bool {
 }
 
 type WorkerJoin struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Function      *WorkerFunction        `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	CallsWait     bool                   `protobuf:"varint,3,opt,name=calls_wait,json=callsWait,proto3" json:"calls_wait,omitempty"` // set by the queue's leader: something is stored under the name
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Worker    *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Function  *WorkerFunction        `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	CallsWait bool                   `protobuf:"varint,3,opt,name=calls_wait,json=callsWait,proto3" json:"calls_wait,omitempty"` // set by the queue's leader: something is stored under the name
+	// naming is set by an edge that accepts another name for the function. The queue's leader keeps it out of the log.
+	Naming        *WorkerNaming `protobuf:"bytes,4,opt,name=naming,proto3" json:"naming,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,6 +337,57 @@ func (x *WorkerJoin) GetCallsWait() bool {
 	return false
 }
 
+func (x *WorkerJoin) GetNaming() *WorkerNaming {
+	if x != nil {
+		return x.Naming
+	}
+	return nil
+}
+
+type WorkerNaming struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Environment   string                 `protobuf:"bytes,1,opt,name=environment,proto3" json:"environment,omitempty"` // of a pod that is not internal by itself, and so has no WorkerFunction.namespace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerNaming) Reset() {
+	*x = WorkerNaming{}
+	mi := &file_workers_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerNaming) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerNaming) ProtoMessage() {}
+
+func (x *WorkerNaming) ProtoReflect() protoreflect.Message {
+	mi := &file_workers_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerNaming.ProtoReflect.Descriptor instead.
+func (*WorkerNaming) Descriptor() ([]byte, []int) {
+	return file_workers_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WorkerNaming) GetEnvironment() string {
+	if x != nil {
+		return x.Environment
+	}
+	return ""
+}
+
 type ChangeWorkersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -346,7 +399,7 @@ type ChangeWorkersRequest struct {
 
 func (x *ChangeWorkersRequest) Reset() {
 	*x = ChangeWorkersRequest{}
-	mi := &file_workers_proto_msgTypes[3]
+	mi := &file_workers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -358,7 +411,7 @@ func (x *ChangeWorkersRequest) String() string {
 func (*ChangeWorkersRequest) ProtoMessage() {}
 
 func (x *ChangeWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[3]
+	mi := &file_workers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -371,7 +424,7 @@ func (x *ChangeWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{3}
+	return file_workers_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChangeWorkersRequest) GetSession() uint64 {
@@ -399,13 +452,14 @@ type ChangeWorkersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdicts      []WorkerVerdict        `protobuf:"varint,1,rep,packed,name=verdicts,proto3,enum=slimfaas.v1.WorkerVerdict" json:"verdicts,omitempty"` // one for each join, in order
 	NotNow        string                 `protobuf:"bytes,2,opt,name=not_now,json=notNow,proto3" json:"not_now,omitempty"`                              // tells users why a verdict is unspecified
+	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`                                              // for each join, the function's name in the table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeWorkersResponse) Reset() {
 	*x = ChangeWorkersResponse{}
-	mi := &file_workers_proto_msgTypes[4]
+	mi := &file_workers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +471,7 @@ func (x *ChangeWorkersResponse) String() string {
 func (*ChangeWorkersResponse) ProtoMessage() {}
 
 func (x *ChangeWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[4]
+	mi := &file_workers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +484,7 @@ func (x *ChangeWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{4}
+	return file_workers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangeWorkersResponse) GetVerdicts() []WorkerVerdict {
@@ -447,6 +501,13 @@ func (x *ChangeWorkersResponse) GetNotNow() string {
 	return ""
 }
 
+func (x *ChangeWorkersResponse) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 type WatchWorkersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Known         uint64                 `protobuf:"fixed64,1,opt,name=known,proto3" json:"known,omitempty"` // the revision that the scaler has; 0: none
@@ -459,7 +520,7 @@ type WatchWorkersRequest struct {
 
 func (x *WatchWorkersRequest) Reset() {
 	*x = WatchWorkersRequest{}
-	mi := &file_workers_proto_msgTypes[5]
+	mi := &file_workers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +532,7 @@ func (x *WatchWorkersRequest) String() string {
 func (*WatchWorkersRequest) ProtoMessage() {}
 
 func (x *WatchWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[5]
+	mi := &file_workers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +545,7 @@ func (x *WatchWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchWorkersRequest.ProtoReflect.Descriptor instead.
 func (*WatchWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{5}
+	return file_workers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WatchWorkersRequest) GetKnown() uint64 {
@@ -529,7 +590,7 @@ type WatchWorkersResponse struct {
 
 func (x *WatchWorkersResponse) Reset() {
 	*x = WatchWorkersResponse{}
-	mi := &file_workers_proto_msgTypes[6]
+	mi := &file_workers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +602,7 @@ func (x *WatchWorkersResponse) String() string {
 func (*WatchWorkersResponse) ProtoMessage() {}
 
 func (x *WatchWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[6]
+	mi := &file_workers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +615,7 @@ func (x *WatchWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchWorkersResponse.ProtoReflect.Descriptor instead.
 func (*WatchWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{6}
+	return file_workers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WatchWorkersResponse) GetRevision() uint64 {
@@ -610,7 +671,7 @@ type EndWorkerCallRequest struct {
 
 func (x *EndWorkerCallRequest) Reset() {
 	*x = EndWorkerCallRequest{}
-	mi := &file_workers_proto_msgTypes[7]
+	mi := &file_workers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +683,7 @@ func (x *EndWorkerCallRequest) String() string {
 func (*EndWorkerCallRequest) ProtoMessage() {}
 
 func (x *EndWorkerCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[7]
+	mi := &file_workers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +696,7 @@ func (x *EndWorkerCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWorkerCallRequest.ProtoReflect.Descriptor instead.
 func (*EndWorkerCallRequest) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{7}
+	return file_workers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *EndWorkerCallRequest) GetId() []byte {
@@ -667,7 +728,7 @@ type EndWorkerCallResponse struct {
 
 func (x *EndWorkerCallResponse) Reset() {
 	*x = EndWorkerCallResponse{}
-	mi := &file_workers_proto_msgTypes[8]
+	mi := &file_workers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +740,7 @@ func (x *EndWorkerCallResponse) String() string {
 func (*EndWorkerCallResponse) ProtoMessage() {}
 
 func (x *EndWorkerCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[8]
+	mi := &file_workers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +753,7 @@ func (x *EndWorkerCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWorkerCallResponse.ProtoReflect.Descriptor instead.
 func (*EndWorkerCallResponse) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{8}
+	return file_workers_proto_rawDescGZIP(), []int{9}
 }
 
 type AwaitWorkerStreamsRequest struct {
@@ -704,7 +765,7 @@ type AwaitWorkerStreamsRequest struct {
 
 func (x *AwaitWorkerStreamsRequest) Reset() {
 	*x = AwaitWorkerStreamsRequest{}
-	mi := &file_workers_proto_msgTypes[9]
+	mi := &file_workers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +777,7 @@ func (x *AwaitWorkerStreamsRequest) String() string {
 func (*AwaitWorkerStreamsRequest) ProtoMessage() {}
 
 func (x *AwaitWorkerStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[9]
+	mi := &file_workers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +790,7 @@ func (x *AwaitWorkerStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitWorkerStreamsRequest.ProtoReflect.Descriptor instead.
 func (*AwaitWorkerStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{9}
+	return file_workers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AwaitWorkerStreamsRequest) GetFunction() *WorkerFunction {
@@ -749,7 +810,7 @@ type AwaitWorkerStreamsResponse struct {
 
 func (x *AwaitWorkerStreamsResponse) Reset() {
 	*x = AwaitWorkerStreamsResponse{}
-	mi := &file_workers_proto_msgTypes[10]
+	mi := &file_workers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +822,7 @@ func (x *AwaitWorkerStreamsResponse) String() string {
 func (*AwaitWorkerStreamsResponse) ProtoMessage() {}
 
 func (x *AwaitWorkerStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[10]
+	mi := &file_workers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +835,7 @@ func (x *AwaitWorkerStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitWorkerStreamsResponse.ProtoReflect.Descriptor instead.
 func (*AwaitWorkerStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{10}
+	return file_workers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AwaitWorkerStreamsResponse) GetVerdict() WorkerVerdict {
@@ -806,7 +867,7 @@ type WorkerCommand struct {
 
 func (x *WorkerCommand) Reset() {
 	*x = WorkerCommand{}
-	mi := &file_workers_proto_msgTypes[11]
+	mi := &file_workers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +879,7 @@ func (x *WorkerCommand) String() string {
 func (*WorkerCommand) ProtoMessage() {}
 
 func (x *WorkerCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_workers_proto_msgTypes[11]
+	mi := &file_workers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +892,7 @@ func (x *WorkerCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCommand.ProtoReflect.Descriptor instead.
 func (*WorkerCommand) Descriptor() ([]byte, []int) {
-	return file_workers_proto_rawDescGZIP(), []int{11}
+	return file_workers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WorkerCommand) GetEndedSessions() []uint64 {
@@ -898,20 +959,24 @@ const file_workers_proto_rawDesc = "" +
 	"\vmax_message\x18\x06 \x01(\x04R\n" +
 	"maxMessage\x12\x16\n" +
 	"\x06holder\x18\a \x01(\tR\x06holder\x12#\n" +
-	"\rlists_streams\x18\b \x01(\bR\flistsStreams\"\x91\x01\n" +
+	"\rlists_streams\x18\b \x01(\bR\flistsStreams\"\xc4\x01\n" +
 	"\n" +
 	"WorkerJoin\x12+\n" +
 	"\x06worker\x18\x01 \x01(\v2\x13.slimfaas.v1.WorkerR\x06worker\x127\n" +
 	"\bfunction\x18\x02 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\x12\x1d\n" +
 	"\n" +
-	"calls_wait\x18\x03 \x01(\bR\tcallsWait\"w\n" +
+	"calls_wait\x18\x03 \x01(\bR\tcallsWait\x121\n" +
+	"\x06naming\x18\x04 \x01(\v2\x19.slimfaas.v1.WorkerNamingR\x06naming\"0\n" +
+	"\fWorkerNaming\x12 \n" +
+	"\venvironment\x18\x01 \x01(\tR\venvironment\"w\n" +
 	"\x14ChangeWorkersRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x05joins\x18\x02 \x03(\v2\x17.slimfaas.v1.WorkerJoinR\x05joins\x12\x16\n" +
-	"\x06leaves\x18\x03 \x03(\tR\x06leaves\"h\n" +
+	"\x06leaves\x18\x03 \x03(\tR\x06leaves\"~\n" +
 	"\x15ChangeWorkersResponse\x126\n" +
 	"\bverdicts\x18\x01 \x03(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\bverdicts\x12\x17\n" +
-	"\anot_now\x18\x02 \x01(\tR\x06notNow\"\x84\x01\n" +
+	"\anot_now\x18\x02 \x01(\tR\x06notNow\x12\x14\n" +
+	"\x05names\x18\x03 \x03(\tR\x05names\"\x84\x01\n" +
 	"\x13WatchWorkersRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x06R\x05known\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\x04R\x06waitMs\x12\x1c\n" +
@@ -967,44 +1032,46 @@ func file_workers_proto_rawDescGZIP() []byte {
 }
 
 var file_workers_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_workers_proto_goTypes = []any{
 	(WorkerVerdict)(0),                 // 0: slimfaas.v1.WorkerVerdict
 	(*Worker)(nil),                     // 1: slimfaas.v1.Worker
 	(*WorkerFunction)(nil),             // 2: slimfaas.v1.WorkerFunction
 	(*WorkerJoin)(nil),                 // 3: slimfaas.v1.WorkerJoin
-	(*ChangeWorkersRequest)(nil),       // 4: slimfaas.v1.ChangeWorkersRequest
-	(*ChangeWorkersResponse)(nil),      // 5: slimfaas.v1.ChangeWorkersResponse
-	(*WatchWorkersRequest)(nil),        // 6: slimfaas.v1.WatchWorkersRequest
-	(*WatchWorkersResponse)(nil),       // 7: slimfaas.v1.WatchWorkersResponse
-	(*EndWorkerCallRequest)(nil),       // 8: slimfaas.v1.EndWorkerCallRequest
-	(*EndWorkerCallResponse)(nil),      // 9: slimfaas.v1.EndWorkerCallResponse
-	(*AwaitWorkerStreamsRequest)(nil),  // 10: slimfaas.v1.AwaitWorkerStreamsRequest
-	(*AwaitWorkerStreamsResponse)(nil), // 11: slimfaas.v1.AwaitWorkerStreamsResponse
-	(*WorkerCommand)(nil),              // 12: slimfaas.v1.WorkerCommand
+	(*WorkerNaming)(nil),               // 4: slimfaas.v1.WorkerNaming
+	(*ChangeWorkersRequest)(nil),       // 5: slimfaas.v1.ChangeWorkersRequest
+	(*ChangeWorkersResponse)(nil),      // 6: slimfaas.v1.ChangeWorkersResponse
+	(*WatchWorkersRequest)(nil),        // 7: slimfaas.v1.WatchWorkersRequest
+	(*WatchWorkersResponse)(nil),       // 8: slimfaas.v1.WatchWorkersResponse
+	(*EndWorkerCallRequest)(nil),       // 9: slimfaas.v1.EndWorkerCallRequest
+	(*EndWorkerCallResponse)(nil),      // 10: slimfaas.v1.EndWorkerCallResponse
+	(*AwaitWorkerStreamsRequest)(nil),  // 11: slimfaas.v1.AwaitWorkerStreamsRequest
+	(*AwaitWorkerStreamsResponse)(nil), // 12: slimfaas.v1.AwaitWorkerStreamsResponse
+	(*WorkerCommand)(nil),              // 13: slimfaas.v1.WorkerCommand
 }
 var file_workers_proto_depIdxs = []int32{
 	1,  // 0: slimfaas.v1.WorkerJoin.worker:type_name -> slimfaas.v1.Worker
 	2,  // 1: slimfaas.v1.WorkerJoin.function:type_name -> slimfaas.v1.WorkerFunction
-	3,  // 2: slimfaas.v1.ChangeWorkersRequest.joins:type_name -> slimfaas.v1.WorkerJoin
-	0,  // 3: slimfaas.v1.ChangeWorkersResponse.verdicts:type_name -> slimfaas.v1.WorkerVerdict
-	2,  // 4: slimfaas.v1.WatchWorkersResponse.functions:type_name -> slimfaas.v1.WorkerFunction
-	1,  // 5: slimfaas.v1.WatchWorkersResponse.workers:type_name -> slimfaas.v1.Worker
-	2,  // 6: slimfaas.v1.AwaitWorkerStreamsRequest.function:type_name -> slimfaas.v1.WorkerFunction
-	0,  // 7: slimfaas.v1.AwaitWorkerStreamsResponse.verdict:type_name -> slimfaas.v1.WorkerVerdict
-	3,  // 8: slimfaas.v1.WorkerCommand.join:type_name -> slimfaas.v1.WorkerJoin
-	8,  // 9: slimfaas.v1.WorkerCommand.succeeded:type_name -> slimfaas.v1.EndWorkerCallRequest
-	4,  // 10: slimfaas.v1.WorkerService.ChangeWorkers:input_type -> slimfaas.v1.ChangeWorkersRequest
-	6,  // 11: slimfaas.v1.WorkerService.WatchWorkers:input_type -> slimfaas.v1.WatchWorkersRequest
-	8,  // 12: slimfaas.v1.WorkerService.EndWorkerCall:input_type -> slimfaas.v1.EndWorkerCallRequest
-	5,  // 13: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
-	7,  // 14: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
-	9,  // 15: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
-	13, // [13:16] is the sub-list for method output_type
-	10, // [10:13] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	4,  // 2: slimfaas.v1.WorkerJoin.naming:type_name -> slimfaas.v1.WorkerNaming
+	3,  // 3: slimfaas.v1.ChangeWorkersRequest.joins:type_name -> slimfaas.v1.WorkerJoin
+	0,  // 4: slimfaas.v1.ChangeWorkersResponse.verdicts:type_name -> slimfaas.v1.WorkerVerdict
+	2,  // 5: slimfaas.v1.WatchWorkersResponse.functions:type_name -> slimfaas.v1.WorkerFunction
+	1,  // 6: slimfaas.v1.WatchWorkersResponse.workers:type_name -> slimfaas.v1.Worker
+	2,  // 7: slimfaas.v1.AwaitWorkerStreamsRequest.function:type_name -> slimfaas.v1.WorkerFunction
+	0,  // 8: slimfaas.v1.AwaitWorkerStreamsResponse.verdict:type_name -> slimfaas.v1.WorkerVerdict
+	3,  // 9: slimfaas.v1.WorkerCommand.join:type_name -> slimfaas.v1.WorkerJoin
+	9,  // 10: slimfaas.v1.WorkerCommand.succeeded:type_name -> slimfaas.v1.EndWorkerCallRequest
+	5,  // 11: slimfaas.v1.WorkerService.ChangeWorkers:input_type -> slimfaas.v1.ChangeWorkersRequest
+	7,  // 12: slimfaas.v1.WorkerService.WatchWorkers:input_type -> slimfaas.v1.WatchWorkersRequest
+	9,  // 13: slimfaas.v1.WorkerService.EndWorkerCall:input_type -> slimfaas.v1.EndWorkerCallRequest
+	6,  // 14: slimfaas.v1.WorkerService.ChangeWorkers:output_type -> slimfaas.v1.ChangeWorkersResponse
+	8,  // 15: slimfaas.v1.WorkerService.WatchWorkers:output_type -> slimfaas.v1.WatchWorkersResponse
+	10, // 16: slimfaas.v1.WorkerService.EndWorkerCall:output_type -> slimfaas.v1.EndWorkerCallResponse
+	14, // [14:17] is the sub-list for method output_type
+	11, // [11:14] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_workers_proto_init() }
@@ -1018,7 +1085,7 @@ func file_workers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_workers_proto_rawDesc), len(file_workers_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -66,6 +66,8 @@ type Options struct {
 	Namespace string
 	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
 	WatchedNamespaces []string
+	// DefaultNamespace is the one that outside callers' short names prefer. It is Namespace if empty.
+	DefaultNamespace string
 	// HostRules restricts which namespaces may use which host names.
 	HostRules workload.HostRules
 	// ServicePorts are the edge ports that are reserved for Kubernetes Services.
@@ -137,6 +139,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.publisher.OwnNamespace = options.Namespace
 	a.publisher.NamespacesTrustEachOther = options.NamespacesTrustEachOther
 	a.publisher.WatchedNamespaces = options.WatchedNamespaces
+	a.publisher.DefaultNamespace = options.DefaultNamespace
 
 	a.queue = queueclient.New(queueclient.Options{
 		Endpoints: options.QueueAPI,
@@ -268,6 +271,7 @@ func (a *App) newJobController() *jobs.Controller {
 		DependencyWarnings:       a.dependencyWarnings,
 		SetDependencies:          a.controller.SetJobDependencies,
 		NamespacesTrustEachOther: a.NamespacesTrustEachOther,
+		NamespaceRules:           a.publisher.NamespaceRules,
 		ResolveDependencies: func(namespace string, dependsOn []string) []string {
 			return a.workloads.Snapshot().ResolveDependencies(namespace, dependsOn)
 		},

@@ -85,7 +85,7 @@ func (t *leaderTerm) reconcile(
 	turns := t.planTurns(now, workloads, evaluator, functions, scaleDownBlocker)
 	t.jobs.setTurns(turns)
 	metrics := make([]FunctionMetrics, 0, len(functions))
-	var records []*wire.FunctionRecord
+	records := t.syncEnvironments(now) // first, so that the rules for a function's name precede it
 	// An operator can ask to keep every function awake. The request first wakes functions after their
 	// dependencies, and later regardless of them. A pass is due when it moves to that second stage.
 	_, nextPassAt = t.keepAwakeStage(now)

@@ -47,6 +47,8 @@ type leaderTerm struct {
 	groups decide.Groups
 
 	publishedServices []orchestrator.ServiceStatus
+	// publishedEnvironments is what the orchestrator listed in the last pass.
+	publishedEnvironments map[string]*orchestrator.Environment
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from

@@ -15,6 +15,7 @@ import (
 	"uuid"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -69,7 +70,9 @@ type Options struct {
 	UnavailableReason string // message for callers, with a remedy
 	// NamespacesTrustEachOther makes functions and runs of jobs internal callers of the jobs in every namespace.
 	NamespacesTrustEachOther bool
-	Log                      *slog.Logger
+	// NamespaceRules, if not nil, says what an operator's short name of a job means.
+	NamespaceRules func() environment.Rules
+	Log            *slog.Logger
 }
 
 // Controller starts and tracks job runs. On a standby scaler it only watches the orchestrator.

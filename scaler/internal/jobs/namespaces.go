@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -103,8 +104,13 @@ func (c *Controller) resolveName(jobs map[string]orchestrator.Job, requestedName
 			add(run.Job)
 		}
 	}
-	if i := job.ChooseNamespace(namespaces, nil, ownNamespace); i >= 0 {
-		return job.RelativeName(requestedName, namespaces[i], ownNamespace)
+	var rules environment.Rules
+	if c.NamespaceRules != nil {
+		rules = c.NamespaceRules()
+	}
+	rules.Own = ownNamespace
+	if namespace, _ := rules.Resolve(environment.Called, "", namespaces); namespace != "" {
+		return job.RelativeName(requestedName, namespace, ownNamespace)
 	}
 	return requestedName
 }

@@ -28,6 +28,8 @@ type Publisher struct {
 	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other
 	// platforms.
 	WatchedNamespaces []string
+	// DefaultNamespace is the one that outside callers' short names prefer. It is OwnNamespace if empty.
+	DefaultNamespace string
 
 	scalerName string
 	apiAddress string // address from which queue nodes pull the table

@@ -17,6 +17,13 @@
 {{- with .Values.watchNamespaces }}
 - {name: SCALER_NAMESPACES, value: {{ join "," . | quote }}}
 {{- end }}
+{{- with .Values.defaultNamespace }}
+{{- $watched := append ($.Values.watchNamespaces | default list) $.Release.Namespace }}
+{{- if not (or (has . $watched) (has "*" $watched)) }}
+{{- fail (printf "defaultNamespace is %s, which is not watched: add it to watchNamespaces" .) }}
+{{- end }}
+- {name: SCALER_DEFAULT_NAMESPACE, value: {{ quote . }}}
+{{- end }}
 {{- with include "slimfaas.servicePorts" . }}
 - {name: SCALER_SERVICE_PORTS, value: {{ quote . }}}
 {{- end }}

@@ -55,6 +55,7 @@ type clusterCache struct {
 	routing          serviceRouting
 	claims           *addressClaims
 	namespacePods    namespacePods
+	environments     environments
 	admitsNamespace  map[workloadRef]bool      // the workloads for which mayAdmitNamespace is true
 	leavingUntil     map[workloadRef]time.Time // see tryDelayDeletion
 	deletedFunctions map[workloadRef]deletedFunction
@@ -82,6 +83,7 @@ func newClusterCache(namespace string) *clusterCache {
 		claims:                    &addressClaims{},
 		deletedFunctions:          map[workloadRef]deletedFunction{},
 		namespacePods:             namespacePods{},
+		environments:              environments{byNamespace: map[string]*environment{}},
 		admitsNamespace:           map[workloadRef]bool{},
 		leavingUntil:              map[workloadRef]time.Time{},
 	}
@@ -143,6 +145,7 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 	}
 	o.directAccessRefusal = findDirectAccessRefusal(cluster.workloads[o.workloadRef], o)
 	cluster.workloads[o.workloadRef] = o
+	cluster.setDeclarer(o.workloadRef, function.IsFunction(o.annotations))
 	delete(cluster.admitsNamespace, o.workloadRef)
 	if o.mayAdmitNamespace() {
 		cluster.admitsNamespace[o.workloadRef] = true
@@ -158,6 +161,7 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
 	cluster.rememberIfPodsRemain(time.Now(), r)
 	delete(cluster.workloads, r)
+	cluster.setDeclarer(r, false)
 	delete(cluster.admitsNamespace, r)
 	delete(cluster.podCreateErrors, r)
 	delete(cluster.replicaChanges, r)

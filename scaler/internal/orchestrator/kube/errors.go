@@ -64,7 +64,9 @@ func (s *watchSession) logWatchForbidden(r watchedResource) {
 	if r.isRequired {
 		impact = "nothing in this namespace is visible"
 	}
-	s.logMissingPermission(r.resource, r.group, r.namespace, "get, list, watch", impact)
+	if impact != "" {
+		s.logMissingPermission(r.resource, r.group, r.namespace, "get, list, watch", impact)
+	}
 }
 
 // logMissingPermission logs a missing permission with its impact and the RBAC rule that grants it. It logs

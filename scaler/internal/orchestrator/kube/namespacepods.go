@@ -13,7 +13,7 @@ import (
 )
 
 // namespacePods holds the identity of each pod that has or awaits an address, by namespace and name. It serves
-// "SlimFaas/TcpAllowFrom: namespace".
+// environments and "SlimFaas/TcpAllowFrom: namespace".
 type namespacePods map[string]map[string]*orchestrator.Identity
 
 // set stores a pod's identity, which may be nil, and reports whether it has changed.
@@ -60,6 +60,7 @@ func (cluster *clusterCache) updateNamespacePod(name objectName, pod *corev1.Pod
 	if !cluster.namespacePods.set(name, identity) {
 		return nil
 	}
+	cluster.noteEnvironmentPod(name)
 	for ref := range cluster.admitsNamespace {
 		if ref.namespace == name.namespace {
 			changed = append(changed, ref)

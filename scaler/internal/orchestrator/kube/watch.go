@@ -157,6 +157,7 @@ func (s *watchSession) publishSnapshot() {
 	for _, component := range s.components {
 		components = append(components, component)
 	}
+	s.sessionCache.inheritEnvironments(s.cluster)
 	s.cluster = s.sessionCache
 	s.claims.Store(s.cluster.claims)
 	s.republishRuns()
@@ -384,6 +385,7 @@ func (s *watchSession) applyChange(apply func() []workloadRef) {
 		return
 	}
 	s.publishWorkloads(changed)
+	s.notifyOfEnvironments()
 }
 
 // publishWorkloads sends the sink the current state or deletion of each changed workload. The caller holds

@@ -15,7 +15,8 @@ type watchedResource struct {
 	resourceClient
 	group string
 	// isRequired means that nothing in the namespace works without this resource, which is therefore listed
-	// first. For other resources, impactIfForbidden tells the user the effect of a missing permission.
+	// first. For other resources, impactIfForbidden tells the user the effect of a missing permission. It is
+	// empty if the permission is not expected.
 	isRequired        bool
 	impactIfForbidden string
 	exampleObject     runtime.Object
@@ -106,6 +107,7 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			resources = append(resources, d.sliceResource(ns))
 		}
 	}
+	resources = append(resources, d.cronJobResources()...)
 	if d.ownNamespace != "" {
 		resources = append(resources, d.ownPodsResource())
 	}

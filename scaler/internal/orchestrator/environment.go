@@ -1,0 +1,26 @@
+package orchestrator
+
+// An Environment is a Kubernetes namespace with an annotated workload or CronJob. It is immutable.
+type Environment struct {
+	Namespace string
+	// IsEnding is true once nothing in it is annotated. It then has only the pods from before, until they have ended.
+	IsEnding bool
+	// IsPreview is true if an outside caller's short name must never mean it.
+	IsPreview bool
+	// Pods holds the addresses of all of its pods, including replicas and job runs.
+	Pods Identity
+	// AwaitedPods holds the pods that may already use an address that is not reported yet, by name.
+	AwaitedPods map[string]*Identity
+}
+
+// An EnvironmentLister is an Orchestrator that keeps namespaces apart.
+type EnvironmentLister interface {
+	// Environments returns the environments by namespace, as of the last complete listing or later. One that has not
+	// changed keeps its pointer.
+	Environments() map[string]*Environment
+}
+
+// An EnvironmentSink is a Sink that is told when the result of Environments changes.
+type EnvironmentSink interface {
+	EnvironmentsChanged()
+}

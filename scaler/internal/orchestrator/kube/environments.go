@@ -1,0 +1,185 @@
+package kube
+
+import (
+	"maps"
+	"slices"
+
+	batchv1 "k8s.io/api/batch/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+var _ orchestrator.EnvironmentLister = (*Driver)(nil)
+
+const kindCronJob = "CronJob"
+
+// environments tracks the namespaces that are environments. It is part of a clusterCache, and stays empty if a single
+// namespace is watched.
+type environments struct {
+	byNamespace map[string]*environment
+	hasChanged  bool // since the sink was last told
+}
+
+type environment struct {
+	// declarers holds the annotated objects that make the namespace an environment.
+	declarers map[workloadRef]bool
+	// lastPods holds the names of the pods that outlive the last declarer. When a namespace is deleted, its Deployments
+	// may go first, and its pods must not become outside callers then.
+	lastPods map[string]bool
+	built    *orchestrator.Environment // nil after a change
+}
+
+// setDeclarer records whether an object makes its namespace an environment.
+func (cluster *clusterCache) setDeclarer(r workloadRef, isDeclarer bool) {
+	e := cluster.environments.byNamespace[r.namespace]
+	if cluster.namespace != "" || isDeclarer == (e != nil && e.declarers[r]) {
+		return
+	}
+	if e == nil {
+		e = &environment{declarers: map[workloadRef]bool{}}
+		cluster.environments.byNamespace[r.namespace] = e
+	}
+	e.declarers[r] = true
+	e.lastPods = nil
+	if !isDeclarer {
+		delete(e.declarers, r)
+	}
+	if len(e.declarers) == 0 {
+		e.lastPods = map[string]bool{}
+		for name := range cluster.namespacePods[r.namespace] {
+			e.lastPods[name] = true
+		}
+	}
+	cluster.invalidateEnvironment(r.namespace)
+}
+
+// noteEnvironmentPod is called after a pod's entry in namespacePods has changed.
+func (cluster *clusterCache) noteEnvironmentPod(pod objectName) {
+	e := cluster.environments.byNamespace[pod.namespace]
+	if e == nil {
+		return
+	}
+	if cluster.namespacePods[pod.namespace][pod.name] == nil {
+		delete(e.lastPods, pod.name)
+	}
+	cluster.invalidateEnvironment(pod.namespace)
+}
+
+// invalidateEnvironment notes a change in a namespace, and forgets an environment of which nothing is left.
+func (cluster *clusterCache) invalidateEnvironment(namespace string) {
+	e := cluster.environments.byNamespace[namespace]
+	if e == nil {
+		return
+	}
+	e.built = nil
+	cluster.environments.hasChanged = true
+	if len(e.declarers)+len(e.lastPods) == 0 {
+		delete(cluster.environments.byNamespace, namespace)
+	}
+}
+
+// inheritEnvironments keeps the pods of the environments that have ended before or between two complete listings.
+// previous may be nil.
+func (cluster *clusterCache) inheritEnvironments(previous *clusterCache) {
+	if previous == nil {
+		return
+	}
+	for namespace, old := range previous.environments.byNamespace {
+		if cluster.environments.byNamespace[namespace] != nil {
+			continue
+		}
+		e := &environment{declarers: map[workloadRef]bool{}, lastPods: map[string]bool{}}
+		for name := range cluster.namespacePods[namespace] {
+			if old.lists(name) && previous.namespacePods[namespace][name] != nil {
+				e.lastPods[name] = true
+			}
+		}
+		cluster.environments.byNamespace[namespace] = e
+		cluster.invalidateEnvironment(namespace)
+	}
+}
+
+func (e *environment) lists(pod string) bool { return len(e.declarers) > 0 || e.lastPods[pod] }
+
+func (cluster *clusterCache) buildEnvironment(namespace string, e *environment) *orchestrator.Environment {
+	built := &orchestrator.Environment{
+		Namespace:   namespace,
+		IsEnding:    len(e.declarers) == 0,
+		AwaitedPods: map[string]*orchestrator.Identity{},
+	}
+	pods := cluster.namespacePods[namespace]
+	for _, name := range slices.Sorted(maps.Keys(pods)) {
+		if !e.lists(name) {
+			continue
+		}
+		built.Pods.Addresses = append(built.Pods.Addresses, pods[name].Addresses...)
+		if pods[name].IsPending {
+			built.AwaitedPods[name] = pods[name]
+		}
+	}
+	return built
+}
+
+// Environments implements orchestrator.EnvironmentLister. It builds them only now, so that a burst of pods costs one
+// walk of their namespace.
+func (d *Driver) Environments() map[string]*orchestrator.Environment {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cluster == nil {
+		return nil
+	}
+	all := make(map[string]*orchestrator.Environment, len(d.cluster.environments.byNamespace))
+	for namespace, e := range d.cluster.environments.byNamespace {
+		if e.built == nil {
+			e.built = d.cluster.buildEnvironment(namespace, e)
+		}
+		all[namespace] = e.built
+	}
+	return all
+}
+
+// notifyOfEnvironments tells the sink if an environment has changed. The caller holds mu.
+func (s *watchSession) notifyOfEnvironments() {
+	if sink, ok := s.sink.(orchestrator.EnvironmentSink); ok && s.sessionCache.environments.hasChanged {
+		s.sessionCache.environments.hasChanged = false
+		sink.EnvironmentsChanged()
+	}
+}
+
+// cronJobResources returns the CronJobs that may declare environments. The watch of jobs cannot tell: it runs only on
+// the leader, and after its first function table. Where jobs are not allowed, a CronJob declares nothing.
+func (d *Driver) cronJobResources() (resources []watchedResource) {
+	if d.singleNamespace() != "" {
+		return nil
+	}
+	namespaces := d.namespaces
+	if namespaces[0] == "" && d.ownNamespace != "" { // see jobNamespaces
+		namespaces = []string{"", d.ownNamespace}
+	}
+	for _, namespace := range namespaces {
+		resources = append(resources, watchedResource{
+			resourceClient: resourceClient{client: d.client.batch, resource: "cronjobs", namespace: namespace},
+			group:          "batch",
+			exampleObject:  &batchv1.CronJob{},
+			trim:           trimCronJobToMetadata,
+			put: func(s *watchSession, o any) []workloadRef {
+				c := o.(*batchv1.CronJob)
+				s.sessionCache.setDeclarer(workloadRef{c.Namespace, kindCronJob, c.Name}, job.IsJob(c.Annotations))
+				return nil
+			},
+			remove: func(s *watchSession, namespace, name string) []workloadRef {
+				s.sessionCache.setDeclarer(workloadRef{namespace, kindCronJob, name}, false)
+				return nil
+			},
+		})
+	}
+	return resources
+}
+
+func trimCronJobToMetadata(object any) (any, error) {
+	if c, ok := object.(*batchv1.CronJob); ok {
+		c.Spec = batchv1.CronJobSpec{}
+	}
+	return trimCronJob(object)
+}

@@ -1,0 +1,81 @@
+package kube
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// describeEnvironment returns the state of the environment "ns".
+func describeEnvironment(cluster *clusterCache) string {
+	e := (&Driver{cluster: cluster}).Environments()["ns"]
+	if e == nil {
+		return "none"
+	}
+	var addresses []string
+	for _, address := range e.Pods.Addresses {
+		addresses = append(addresses, address.IP)
+	}
+	return fmt.Sprint(addresses, " awaits ", slices.Sorted(maps.Keys(e.AwaitedPods)), " ending ", e.IsEnding)
+}
+
+func putOrdinaryPod(s *watchSession, name, ip string, changes ...func(*corev1.Pod)) {
+	pod := testPod(func(p *corev1.Pod) {
+		p.Name, p.Status.PodIP, p.OwnerReferences = name, ip, nil
+		for _, change := range changes {
+			change(p)
+		}
+	})
+	s.updateClaims(objectName{pod.Namespace, name}, pod)
+}
+
+func TestEnvironmentListsItsPodsUntilTheyEnd(t *testing.T) {
+	t.Parallel()
+	s := &watchSession{sessionCache: newClusterCache("")}
+	api := testDeployment("api", 1, 1, nil)
+	cronJob := workloadRef{"ns", kindCronJob, "backup"}
+	for _, step := range []struct {
+		name   string
+		change func()
+		want   string
+	}{
+		{"a pod alone", func() { putOrdinaryPod(s, "old", "10.0.0.1") }, "none"},
+		{"a function", func() { s.sessionCache.putObject(api) }, "[10.0.0.1] awaits [] ending false"},
+		{"a pod is scheduled", func() { putOrdinaryPod(s, "seed", "") }, "[10.0.0.1] awaits [seed] ending false"},
+		{"it runs", func() { putOrdinaryPod(s, "seed", "10.0.0.2") }, "[10.0.0.1 10.0.0.2] awaits [] ending false"},
+		{"a pod on the host's network", func() {
+			putOrdinaryPod(s, "agent", "10.9.9.9", func(p *corev1.Pod) { p.Spec.HostNetwork = true })
+		}, "[10.0.0.1 10.0.0.2] awaits [] ending false"},
+		{"only a CronJob is left", func() {
+			s.sessionCache.setDeclarer(cronJob, true)
+			s.sessionCache.removeObject(api.workloadRef)
+		}, "[10.0.0.1 10.0.0.2] awaits [] ending false"},
+		{"nothing is left", func() { s.sessionCache.setDeclarer(cronJob, false) }, "[10.0.0.1 10.0.0.2] awaits [] ending true"},
+		{"a later pod", func() { putOrdinaryPod(s, "later", "10.0.0.3") }, "[10.0.0.1 10.0.0.2] awaits [] ending true"},
+		{"the watch starts again", func() {
+			previous := s.sessionCache
+			s.sessionCache = newClusterCache("")
+			putOrdinaryPod(s, "old", "10.0.0.1")
+			putOrdinaryPod(s, "later", "10.0.0.3")
+			s.sessionCache.inheritEnvironments(previous)
+		}, "[10.0.0.1] awaits [] ending true"},
+		{"the last pod ends", func() { s.updateClaims(objectName{"ns", "old"}, nil) }, "none"},
+	} {
+		step.change()
+		if got := describeEnvironment(s.sessionCache); got != step.want {
+			t.Errorf("%s: environment = %s, want %s", step.name, got, step.want)
+		}
+	}
+}
+
+func TestSingleWatchedNamespaceIsNoEnvironment(t *testing.T) {
+	t.Parallel()
+	cluster := newClusterCache("ns")
+	cluster.putObject(testDeployment("api", 1, 1, nil))
+	if got := describeEnvironment(cluster); got != "none" {
+		t.Errorf("environment = %s, want none", got)
+	}
+}

@@ -1,0 +1,90 @@
+package publisher
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/environment"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// keepsNamespacesApart reports whether short names depend on the caller's namespace.
+func (p *Publisher) keepsNamespacesApart() bool {
+	watchesSeveral := len(p.WatchedNamespaces) > 1 || slices.Contains(p.WatchedNamespaces, "*")
+	return watchesSeveral && !p.NamespacesTrustEachOther
+}
+
+// SetEnvironments updates the records of the environments and of the rules for names, and returns those that changed.
+// before is the previous argument of this term, or nil.
+func (p *Publisher) SetEnvironments(
+	now time.Time, before, after map[string]*orchestrator.Environment,
+) (records []*wire.FunctionRecord) {
+	if !p.keepsNamespacesApart() {
+		return nil
+	}
+	set := func(record *wire.FunctionRecord) {
+		if record, changed := p.Set(record); changed {
+			records = append(records, record)
+		}
+	}
+	rules := &wire.NamespaceRules{DefaultNamespace: p.DefaultNamespace}
+	for namespace, e := range after {
+		if e.IsPreview {
+			rules.Previews = append(rules.Previews, namespace)
+		}
+		if namespace == p.OwnNamespace {
+			rules.OwnIsEnvironment = !e.IsEnding
+		}
+	}
+	slices.Sort(rules.GetPreviews())
+	set(&wire.FunctionRecord{Name: environment.RulesRecord, Specification: untrustedSpec, NamespaceRules: rules})
+	for namespace, e := range after {
+		if e != before[namespace] {
+			set(buildEnvironmentRecord(e))
+		}
+	}
+	for namespace := range before {
+		if after[namespace] != nil {
+			continue
+		}
+		if record := p.Delete(now, environment.RecordPrefix+namespace); record != nil {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+// NamespaceRules returns the rules that the function table has at the moment.
+func (p *Publisher) NamespaceRules() environment.Rules {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return environment.RulesOf(p.records[environment.RulesRecord])
+}
+
+// untrustedSpec is the specification of records that make nobody an internal caller.
+var untrustedSpec = func() []byte {
+	spec := function.Default()
+	spec.DefaultTrust = function.Untrusted
+	return function.Encode(spec)
+}()
+
+// buildEnvironmentRecord lists addresses only in NamespacePods, so that they own no permission and take none away.
+func buildEnvironmentRecord(e *orchestrator.Environment) *wire.FunctionRecord {
+	record := &wire.FunctionRecord{
+		Name:          environment.RecordPrefix + e.Namespace,
+		Namespace:     e.Namespace,
+		Specification: untrustedSpec,
+		NamespacePods: BuildIdentity(&e.Pods),
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.AwaitedPods)) {
+		record.Replicas = append(record.Replicas, &wire.Replica{
+			Name:     name,
+			State:    wire.ReplicaState_REPLICA_STATE_PENDING,
+			Identity: BuildIdentity(e.AwaitedPods[name]),
+		})
+	}
+	return record
+}

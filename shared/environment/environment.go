@@ -1,0 +1,163 @@
+// Package environment decides which Kubernetes namespace a short name means: the caller's, unless the caller names
+// another. Functions, workers, jobs, events and streams all use Rules.Resolve.
+//
+// An environment is a namespace with an annotated workload or CronJob. Each of its pods belongs to it. Every other
+// caller is an outside caller, whose namespace is "". A namespace selects among namesakes, and grants nothing.
+//
+// The price is that the meaning of a short name depends on the caller's address, which Kubernetes reports only after a
+// pod has started, so edges hold unknown callers meanwhile. A header cannot replace the address, because a front end
+// passes on the headers of its visitors.
+package environment
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// The leading scaler publishes these records while it keeps namespaces apart. They are named like those of jobs, which
+// no release takes for functions.
+const (
+	// RulesRecord names the record that holds the Rules.
+	RulesRecord = "job//namespaces"
+	// RecordPrefix, followed by its namespace, names the record that lists the pods of an environment.
+	RecordPrefix = "job//environment/"
+)
+
+// Rules holds what Resolve must know about an installation. With the zero value, a short name means the same in every
+// namespace, as with one watched namespace or with namespaces that trust each other.
+type Rules struct {
+	// AreApart is true if several namespaces are watched, and they do not trust each other.
+	AreApart bool
+	// Own is the namespace in which SlimFaas runs, and Default the one that outside callers prefer. It is Own if empty.
+	Own, Default string
+	// OwnIsEnvironment is true if Own has an annotated workload or CronJob.
+	OwnIsEnvironment bool
+	// Previews lists the namespaces that an outside caller's short name never means.
+	Previews []string
+}
+
+// RulesOf decodes the record named RulesRecord, which may be nil or deleted.
+func RulesOf(record *wire.FunctionRecord) Rules {
+	rules := record.GetNamespaceRules()
+	if rules == nil {
+		return Rules{}
+	}
+	return Rules{
+		AreApart:         true,
+		Own:              record.GetOwnNamespace(),
+		Default:          rules.GetDefaultNamespace(),
+		OwnIsEnvironment: rules.GetOwnIsEnvironment(),
+		Previews:         rules.GetPreviews(),
+	}
+}
+
+// DefaultNamespace returns the namespace that outside callers prefer.
+func (r Rules) DefaultNamespace() string { return cmp.Or(r.Default, r.Own) }
+
+// Shared returns the namespace whose workers and jobs serve all others, or "". It is SlimFaas's own, if that is no
+// environment.
+func (r Rules) Shared() string {
+	if !r.AreApart || r.OwnIsEnvironment {
+		return ""
+	}
+	return r.Own
+}
+
+// A Kind says how a name is used.
+type Kind uint8
+
+// The kinds of names.
+const (
+	// Called is the name of a function, worker or job.
+	Called Kind = iota
+	// Published is the name of an event or stream. The workers of the shared namespace listen to such a name beside an
+	// environment, so they never take its place.
+	Published
+)
+
+// Resolve returns the namespace that a short name means to a caller, given the namespaces in which the caller may use
+// that name. They may be unsorted and repeated. If it means none, namespace is empty, and ambiguous lists the namespaces
+// among which the caller must choose, if there are several.
+func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace string, ambiguous []string) {
+	shared := r.Shared()
+	switch {
+	case caller != "" && slices.Contains(candidates, caller):
+		return caller, nil
+	case caller == "" || !r.AreApart:
+	case kind == Published:
+		return "", nil
+	case caller == shared: // a job run there is an outside caller
+	case shared != "" && slices.Contains(candidates, shared):
+		return shared, nil
+	default:
+		return "", nil
+	}
+	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool { return slices.Contains(r.Previews, ns) })
+	slices.Sort(eligible)
+	eligible = slices.Compact(eligible)
+	if kind == Published && len(eligible) > 1 {
+		eligible = slices.DeleteFunc(eligible, func(ns string) bool { return ns == shared })
+	}
+	switch {
+	case slices.Contains(eligible, r.DefaultNamespace()):
+		return r.DefaultNamespace(), nil
+	case len(eligible) == 1:
+		return eligible[0], nil
+	case len(eligible) == 0:
+		return "", nil
+	}
+	return "", eligible
+}
+
+// Qualify returns the full form of a name: NAME.NAMESPACE if it is called, and NAME@NAMESPACE if it is published.
+func (k Kind) Qualify(name, namespace string) string { return name + k.separator() + namespace }
+
+// Split is the inverse of Qualify. If name does not end in a valid namespace, it returns name and "".
+func (k Kind) Split(name string) (shortName, namespace string) {
+	shortName, namespace, found := strings.CutLast(name, k.separator())
+	if !found || shortName == "" || !IsValidNamespace(namespace) {
+		return name, ""
+	}
+	return shortName, namespace
+}
+
+func (k Kind) separator() string {
+	if k == Published {
+		return "@"
+	}
+	return "."
+}
+
+// maxListedForms limits the full forms in a message.
+const maxListedForms = 5
+
+// Forms lists the full forms of an ambiguous name for a message, such as "paid@shop or paid@blog".
+func (k Kind) Forms(name string, namespaces []string) string {
+	var forms []string
+	for _, namespace := range namespaces[:min(len(namespaces), maxListedForms)] {
+		forms = append(forms, k.Qualify(name, namespace))
+	}
+	if len(namespaces) > maxListedForms {
+		forms = append(forms, "another")
+	}
+	return strings.Join(forms, " or ")
+}
+
+// ExplainAmbiguous returns the detail of the 409 for an ambiguous name. noun is "job" or the like.
+func (k Kind) ExplainAmbiguous(noun, name string, namespaces []string) string {
+	return "The " + noun + " name " + name + " is ambiguous. Add the namespace: " + k.Forms(name, namespaces) +
+		". Or set SCALER_DEFAULT_NAMESPACE to the one that outside callers mean."
+}
+
+// maxNamespaceLength is the limit of Kubernetes.
+const maxNamespaceLength = 63
+
+// IsValidNamespace reports whether Kubernetes accepts name for a namespace.
+func IsValidNamespace(name string) bool {
+	isForbidden := func(c rune) bool { return (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' }
+	return name != "" && len(name) <= maxNamespaceLength && name[0] != '-' && name[len(name)-1] != '-' &&
+		!strings.ContainsFunc(name, isForbidden)
+}
