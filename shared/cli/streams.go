@@ -75,8 +75,11 @@ func (cs commandSet) runListStreams(c *cobra.Command, args []string) error {
 
 // checkStreamName returns a usage error if the first argument is not a valid stream name.
 func checkStreamName(args []string) error {
-	if len(args) > 0 && !function.ValidStreamName(args[0]) {
-		return program.UsageErrorf("invalid stream name %q; expected %s", args[0], function.StreamNameRule)
+	if len(args) == 0 {
+		return nil
+	}
+	if _, _, isValid := streams.SplitName(args[0]); !isValid {
+		return program.UsageErrorf("invalid stream name %q; expected %s", args[0], streams.NameRule)
 	}
 	return nil
 }

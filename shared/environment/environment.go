@@ -35,7 +35,7 @@ type Rules struct {
 	Own, Default string
 	// OwnIsEnvironment is true if Own has an annotated workload or CronJob.
 	OwnIsEnvironment bool
-	// Previews lists the namespaces that an outside caller's short name never means.
+	// Previews lists, sorted, the namespaces that an outside caller's short name never means.
 	Previews []string
 }
 
@@ -95,7 +95,10 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	default:
 		return "", nil
 	}
-	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool { return slices.Contains(r.Previews, ns) })
+	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool {
+		_, isPreview := slices.BinarySearch(r.Previews, ns)
+		return isPreview
+	})
 	slices.Sort(eligible)
 	eligible = slices.Compact(eligible)
 	if kind == Published && len(eligible) > 1 {

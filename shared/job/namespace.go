@@ -66,21 +66,6 @@ func StoredName(binding *wire.JobBinding, name, namespace string) string {
 	return RelativeName(name, namespace, NamespaceOf(binding, ShortName(name)))
 }
 
-// ChooseNamespace decides which job a short name means, given the namespaces that have a job of that name: the one in
-// the caller's namespace, else that in SlimFaas' own, else the only one. It returns the index, or -1.
-func ChooseNamespace(namespaces, callerNamespaces []string, ownNamespace string) int {
-	for _, preferred := range [][]string{callerNamespaces, {ownNamespace}, namespaces} {
-		isPreferred := func(namespace string) bool { return slices.Contains(preferred, namespace) }
-		if i := slices.IndexFunc(namespaces, isPreferred); i >= 0 {
-			if slices.ContainsFunc(namespaces[i+1:], isPreferred) {
-				return -1
-			}
-			return i
-		}
-	}
-	return -1
-}
-
 // ListedNames returns a function that converts a job's stored name to the one that users see: NAME.NAMESPACE while
 // another namespace has a job of that name, and otherwise NAME.
 func ListedNames(catalog *wire.JobConfigure) func(storedName string) string {

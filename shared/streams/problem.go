@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -41,9 +40,9 @@ func BadRequest(errorText, detail string) problem.Problem {
 	}
 }
 
-// InvalidName returns the problem for a name that function.ValidStreamName rejects.
+// InvalidName returns the problem for a name that SplitName rejects.
 func InvalidName() problem.Problem {
-	return BadRequest("Invalid Stream name.", "A stream's name must consist of "+function.StreamNameRule+".")
+	return BadRequest("Invalid Stream name.", "A stream's name must consist of "+NameRule+".")
 }
 
 // NotFound returns the problem for a missing stream. A caller without access gets the same one, so that it cannot tell

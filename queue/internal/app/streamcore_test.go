@@ -77,9 +77,9 @@ func (c *cluster) awaitOrders(description string, condition func(stream.Info, []
 	var info stream.Info
 	c.eventually(description, func() (ok bool) {
 		c.waitForLeader().node.View(func(m *fsm.Machine) {
-			if s := fsm.StateOf[*stream.State](m).Stream("orders"); s != nil {
-				info = s.Info()
-				ok = condition(info, s.Subscriptions())
+			if namesakes := fsm.StateOf[*stream.State](m).Namesakes("orders"); len(namesakes) == 1 {
+				info = namesakes[0].Info()
+				ok = condition(info, namesakes[0].Subscriptions())
 			}
 		})
 		return ok

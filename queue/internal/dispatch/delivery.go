@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -64,7 +63,7 @@ func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isF
 		return payload, err
 	}
 	headers := []*wire.Header{
-		{Name: wire.HeaderStreamName, Values: []string{delivery.Stream}},
+		{Name: wire.HeaderStreamName, Values: []string{stream.ShortName(delivery.Stream)}},
 		{Name: wire.HeaderStreamMessageID, Values: []string{delivery.MessageID}},
 	}
 	if isForWorker && d.config.IsOpenToExternalWorkers(delivery) {
@@ -84,17 +83,14 @@ func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isF
 // operator's request. spec lacks the stream if the annotation has a typo, or while an older scaler leads.
 func (d *Dispatcher) isSubscribedByAnnotation(storedName string, spec *function.Specification, name string) (ok bool) {
 	if spec != nil {
-		_, ok = spec.StreamSubscription(name)
+		_, ok = spec.StreamSubscription(stream.ShortName(name))
 	}
 	if ok {
 		return true
 	}
 	d.config.Raft.View(func(m *fsm.Machine) {
-		if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil {
-			ok = slices.ContainsFunc(s.Subscribers(), func(sub stream.Subscriber) bool {
-				return sub.Function == storedName && sub.Settings.GetDeclared()
-			})
-		}
+		s := fsm.StateOf[*stream.State](m).Stream(name)
+		ok = s != nil && s.IsDeclaredBy(storedName)
 	})
 	return ok
 }

@@ -46,7 +46,7 @@ func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *w
 		return s.admitRunSubmission(change.Submit), nil
 	case *wire.JobChange_Cancel:
 		// principalOf returns the caller on whose behalf the edge sent the request.
-		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
+		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), s.principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "job run not found"), nil
 		}
 		if refusal := s.checkKeepFinished(change.Cancel); refusal != nil {
@@ -108,7 +108,7 @@ func (s *Service) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpRe
 	}
 	// kind is the class of the caller (internal, external or API key holder), which can depend on the job's
 	// namespace.
-	jobConfig, kind, refusal := principalOf(submit).resolveForStart(catalog, submit.GetJob())
+	jobConfig, kind, refusal := s.principalOf(submit).resolveForStart(catalog, submit.GetJob())
 	if refusal != nil {
 		return refusal
 	}
@@ -276,7 +276,7 @@ func (s *Service) canSeeRun(id []byte, name string, caller principal) (found boo
 func (s *Service) FindRun(ctx context.Context, r *wire.GetJobRunRequest) (run *wire.JobRun, err error) {
 	err = s.readJobs(ctx, func(state *jobfsm.State) {
 		stored := state.Run(raftcmd.ID(r.GetId()))
-		if stored != nil && principalOf(r).canSeeRuns(state.Config(), stored.GetJob(), r.GetJob()) {
+		if stored != nil && s.principalOf(r).canSeeRuns(state.Config(), stored.GetJob(), r.GetJob()) {
 			run = runSummary(stored)
 			run.Job = job.ListedNames(state.Config())(run.GetJob())
 		}
@@ -340,9 +340,9 @@ func (s *Service) ListRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wi
 	}
 	resp := &wire.ListJobRunsResponse{}
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		name := visibleJobName(state.Config(), r.GetJob(), principalOf(r))
+		name := visibleJobName(state.Config(), r.GetJob(), s.principalOf(r))
 		if name == "" {
-			name = findRemovedJob(state, r.GetJob(), principalOf(r))
+			name = findRemovedJob(state, r.GetJob(), s.principalOf(r))
 		}
 		resp.Found = name != ""
 		j := state.Jobs()[name]
@@ -384,7 +384,7 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 		}
 		schedules := statusSchedulesByJob(state)
 		for _, jobConfig := range catalog.GetJobs() {
-			if !principalOf(r).canSeeJob(catalog, jobConfig) {
+			if !s.principalOf(r).canSeeJob(catalog, jobConfig) {
 				continue
 			}
 			status := &wire.JobStatus{Job: jobConfig, Schedules: schedules[jobConfig.GetName()]}

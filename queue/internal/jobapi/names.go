@@ -2,10 +2,12 @@ package jobapi
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -52,18 +54,42 @@ func isPlainName(name string) bool {
 	return err == nil
 }
 
-// resolveJob returns the job that a name means to a caller in callerNamespaces, or nil if it is unknown or ambiguous.
-// Visibility plays no part, so a caller that may not use its own namespace's job never gets another one instead.
-func resolveJob(catalog *wire.JobConfigure, requestedName string, callerNamespaces []string) *wire.JobConfiguration {
+// resolveJob returns the job that a name means to the caller, who runs in callerNamespaces. If it means none, ambiguous
+// may list the namespaces among which the caller must choose. A caller that may not use its own namespace's job never gets
+// another one instead.
+func (p principal) resolveJob(
+	catalog *wire.JobConfigure, requestedName string, callerNamespaces []string,
+) (jobConfig *wire.JobConfiguration, ambiguous []string) {
 	candidates := candidateJobs(catalog, requestedName)
-	namespaces := make([]string, len(candidates))
-	for i, config := range candidates {
-		namespaces[i] = config.GetNamespace()
+	if len(candidates) == 1 && (isQualified(requestedName) || !p.rules.AreApart || catalog.GetBinding() == nil) {
+		return candidates[0], nil
 	}
-	if i := job.ChooseNamespace(namespaces, callerNamespaces, catalog.GetBinding().GetOwnNamespace()); i >= 0 {
-		return candidates[i]
+	caller := ""
+	if len(callerNamespaces) > 0 {
+		caller = callerNamespaces[0]
 	}
-	return nil
+	byNamespace := map[string]*wire.JobConfiguration{}
+	for _, config := range candidates {
+		if !p.rules.AreApart || config.GetNamespace() == caller || p.canSeeJob(catalog, config) {
+			byNamespace[config.GetNamespace()] = config
+		}
+	}
+	rules := p.rules
+	rules.Own = catalog.GetBinding().GetOwnNamespace()
+	namespace, ambiguous := rules.Resolve(environment.Called, caller, slices.Collect(maps.Keys(byNamespace)))
+	return byNamespace[namespace], ambiguous
+}
+
+// PublicJobNamespaces returns the namespaces of the public jobs, by their short names.
+func (s *Service) PublicJobNamespaces() map[string][]string {
+	catalog, namespaces := s.jobCatalog(), map[string][]string{}
+	for _, config := range catalog.GetJobs() {
+		if (principal{kind: wire.CallerKind_CALLER_KIND_OUTSIDE}).canSeeJob(catalog, config) {
+			name := job.ShortName(config.GetName())
+			namespaces[name] = append(namespaces[name], config.GetNamespace())
+		}
+	}
+	return namespaces
 }
 
 // lookUp tells an edge which job a name means.
@@ -75,7 +101,7 @@ func (s *Service) lookUp(ctx context.Context, r *wire.ListJobsRequest) (*wire.Li
 	s.AwaitCatalog(ctx)
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		if state.Config().GetBinding() != nil {
-			resp.Match = matchJob(state.Config(), r.GetLookup(), principalOf(r))
+			resp.Match = matchJob(state.Config(), r.GetLookup(), s.principalOf(r))
 		}
 	})
 	return resp, err
@@ -84,10 +110,10 @@ func (s *Service) lookUp(ctx context.Context, r *wire.ListJobsRequest) (*wire.Li
 func matchJob(catalog *wire.JobConfigure, lookup *wire.JobLookup, caller principal) *wire.JobMatch {
 	candidates := candidateJobs(catalog, lookup.GetName())
 	match := &wire.JobMatch{HasNamesakes: len(candidates) > 1}
-	switch config := resolveJob(catalog, lookup.GetName(), lookup.GetCallerNamespaces()); {
+	switch config, ambiguous := caller.resolveJob(catalog, lookup.GetName(), lookup.GetCallerNamespaces()); {
 	case config == nil:
 		for _, candidate := range candidates {
-			if caller.canSeeJob(catalog, candidate) {
+			if slices.Contains(ambiguous, candidate.GetNamespace()) && caller.canSeeJob(catalog, candidate) {
 				match.Candidates = append(match.Candidates, job.QualifiedName(candidate.GetName(), candidate.GetNamespace()))
 			}
 		}

@@ -3,6 +3,7 @@ package jobapi
 import (
 	"slices"
 
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,15 +16,17 @@ type principal struct {
 	// namespaceScope is set for a caller that is internal only in some Kubernetes namespaces, such as a
 	// replica that runs there. It lists those namespaces. If it is nil, kind applies in every namespace.
 	namespaceScope *wire.JobNeighbor
+	// rules say what the caller's short names mean.
+	rules environment.Rules
 }
 
 // principalOf returns the caller of a request. Neighbor is the protocol's name for principal.namespaceScope.
-func principalOf(request interface {
+func (s *Service) principalOf(request interface {
 	GetCallerKind() wire.CallerKind
 	GetNeighbor() *wire.JobNeighbor
 },
 ) principal {
-	return principal{request.GetCallerKind(), request.GetNeighbor()}
+	return principal{request.GetCallerKind(), request.GetNeighbor(), s.config.Table.NamespaceRules()}
 }
 
 // classifyForJob returns how the caller is classified for one job, which can depend on the job's namespace.
@@ -72,7 +75,7 @@ func (p principal) canSeeJob(catalog *wire.JobConfigure, jobConfig *wire.JobConf
 func (p principal) resolveForStart(
 	catalog *wire.JobConfigure, requestedName string,
 ) (jobConfig *wire.JobConfiguration, kind wire.CallerKind, refusal *wire.OpResult) {
-	jobConfig = resolveJob(catalog, requestedName, p.namespaceScope.GetNamespaces())
+	jobConfig, _ = p.resolveJob(catalog, requestedName, p.namespaceScope.GetNamespaces())
 	kind, visible := p.classifyForJob(catalog, jobConfig)
 	switch {
 	case visible && jobConfig != nil:
@@ -87,7 +90,7 @@ func (p principal) resolveForStart(
 // visibleJobName returns the stored name of the job that name means to the caller. It returns "" if there is none or
 // the caller may not see it.
 func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
-	jobConfig := resolveJob(catalog, name, caller.namespaceScope.GetNamespaces())
+	jobConfig, _ := caller.resolveJob(catalog, name, caller.namespaceScope.GetNamespaces())
 	if !caller.canSeeJob(catalog, jobConfig) {
 		return ""
 	}

@@ -37,7 +37,7 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	catalog := newTwoNamespaceCatalog(t)
 	inTeamA := func(n *wire.JobNeighbor) principal {
 		n.Namespaces = []string{"team-a"}
-		return principal{internalCaller, n}
+		return principal{kind: internalCaller, namespaceScope: n}
 	}
 	for name, c := range map[string]struct {
 		caller                     principal
@@ -60,7 +60,8 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 		"a function with shared trust": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true,
 			true, true, true, internalCaller},
 		"an internal address without a namespace": {principal{
-			internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller},
+			kind:           internalCaller,
+			namespaceScope: &wire.JobNeighbor{Elsewhere: anonymousCaller},
 		}, false, false, false, true, anonymousCaller},
 	} {
 		catalog.NamespacesApart = !c.namespacesNotIsolated
@@ -89,7 +90,10 @@ func TestScheduleVisibility(t *testing.T) {
 			job.DefaultConfigurationName: {Image: "i", Visibility: job.Public},
 		}).GetJobs()...)
 	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
-	teamACaller := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
+	teamACaller := principal{
+		kind:           internalCaller,
+		namespaceScope: &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller},
+	}
 	for _, c := range []struct {
 		job           string
 		creator       wire.CallerKind
@@ -127,8 +131,8 @@ func TestScheduleVisibility(t *testing.T) {
 		}
 	}
 	catalog.Jobs = catalog.GetJobs()[:4] // remove the default configuration
-	for caller, want := range map[principal]bool{
-		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: apiKeyCaller}: false, teamACaller: false,
+	for caller, want := range map[*principal]bool{
+		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: apiKeyCaller}: false, &teamACaller: false,
 	} {
 		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone",
 			""); got != want {

@@ -62,7 +62,7 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		caller := principal{sched.GetCallerKind(), put.GetNeighbor()}
+		caller := principal{sched.GetCallerKind(), put.GetNeighbor(), s.config.Table.NamespaceRules()}
 		jobConfig, callerKind, refusal := caller.resolveForStart(catalog, sched.GetJob())
 		if refusal != nil {
 			return refusal
@@ -195,7 +195,7 @@ func (s *Service) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpRes
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
-			catalog, caller := state.Config(), principalOf(drop)
+			catalog, caller := state.Config(), s.principalOf(drop)
 			name := visibleJobName(catalog, drop.GetJob(), caller)
 			jobConfig := findJobConfig(catalog, sched.GetJob())
 			if jobConfig != nil && caller.canSeeRuns(catalog, sched.GetJob(), drop.GetJob()) {
@@ -375,7 +375,7 @@ func (s *Service) ListSchedules(
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		catalog = state.Config()
-		caller := principalOf(r)
+		caller := s.principalOf(r)
 		name := visibleJobName(catalog, r.GetJob(), caller)
 		for _, sched := range state.Schedules() {
 			if caller.canSeeSchedule(catalog, sched, r.GetJob(), name) {

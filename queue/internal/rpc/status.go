@@ -115,6 +115,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.RemovedJobs = s.jobs.RemovedJobsWithSchedules()
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
 	report.UnreadStreams = s.streamAPI.UnreadStreams(time.Now())
+	s.addNameProblems(report)
 	report.StreamProblems = s.streamProblems(time.Now().UnixMilli())
 	var functions []fsm.FunctionCounters
 	s.config.Node.View(func(m *fsm.Machine) {

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -38,12 +39,13 @@ func (s *Server) ChangeWorkers(
 	}
 	plan := workerPlan{server: s, session: change.GetSession()}
 	plan.response.Verdicts = make([]wire.WorkerVerdict, len(change.GetJoins()))
+	plan.response.Names = make([]string, len(change.GetJoins()))
 	if len(change.GetJoins()) > 0 {
 		// New workers are accepted only while a scaler polls for them. Wait briefly in case it is between two
 		// polls.
 		plan.homeNamespace, plan.scalerIsWatching = s.workerWatchState.awaitWatcher(ctx)
 	}
-	s.config.Node.View(func(m *fsm.Machine) { plan.build(m, change) })
+	s.config.Streams.View(func(m *fsm.Machine, d streams.Directory) { plan.build(m, d, change) })
 	if len(plan.commands) > 0 {
 		results, err := s.proposeWorkerCommands(ctx, plan.commands...)
 		if err != nil {
@@ -77,7 +79,7 @@ func validateWorkerChanges(change *wire.ChangeWorkersRequest) error {
 	for _, j := range change.GetJoins() {
 		w, f := j.GetWorker(), j.GetFunction()
 		if w == nil || !function.ValidName(f.GetName()) ||
-			max(len(w.GetId()), len(w.GetEdge()), len(f.GetNamespace())) > maxNameBytes {
+			max(len(w.GetId()), len(w.GetEdge()), len(f.GetNamespace()), len(j.GetNaming().GetEnvironment())) > maxNameBytes {
 			return errors.New("a worker or its function has an invalid name")
 		}
 	}
@@ -98,7 +100,7 @@ type workerPlan struct {
 
 // build fills in the plan from the state in m: first a command that removes workers, then a command or a
 // refusal for each join.
-func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
+func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.ChangeWorkersRequest) {
 	state := fsm.StateOf[*workerfsm.State](m)
 	removals := workerfsm.RemoveOrphansCommand(m) // workers of a dead edge must not cause a refusal
 	for _, id := range change.GetLeaves() {
@@ -116,7 +118,11 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	retryReason := p.reasonToRetryLater(m)
 	for i, j := range change.GetJoins() {
 		registered, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
-		f.Namespace = p.recordedNamespace(f.GetNamespace())
+		if reason := p.nameWorker(state, j); reason != "" {
+			p.response.NotNow = reason
+			continue
+		}
+		p.response.Names[i] = f.GetName()
 		isNameTaken := p.server.isWorkloadName(f.GetName())
 		isWorkerName := state.HasFunction(f.GetName())
 		isNewName := !isWorkerName || state.IsReserved(f.GetName())
@@ -124,7 +130,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || (isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName()))
-		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, f)
+		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, d, f, cmp.Or(f.GetNamespace(), p.homeNamespace))
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
 			// already registered in this session: the join only updates the worker's status, so it needs no

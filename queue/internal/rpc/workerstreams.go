@@ -19,8 +19,10 @@ import (
 const subscriptionPollInterval = 10 * time.Millisecond
 
 // checkWorkerStreams reports whether a worker's subscriptions conflict with the streams that exist, or else why the
-// worker must register later. Both results are zero if it may register.
-func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (hasConflict bool, retryReason string) {
+// worker must register later. Both results are zero if it may register. namespace is the worker's real one.
+func (s *Server) checkWorkerStreams(
+	m *fsm.Machine, d streams.Directory, f *wire.WorkerFunction, namespace string,
+) (hasConflict bool, retryReason string) {
 	state := fsm.StateOf[*streamfsm.State](m)
 	if state == nil {
 		return false, ""
@@ -41,7 +43,7 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 	}
 	spec, _ := function.Decode(f.GetSpecification()) // the scaler reports an invalid one as the function's problem
 	for _, wanted := range spec.SubscribeStreams {
-		stream := state.Stream(wanted.Name)
+		stream := state.Stream(d.SubscribedName(f.GetName(), namespace, wanted))
 		isPrivate := spec.VisibilityOnJoining(wanted, stream != nil && stream.Info().Private) != function.Public
 		joinsPublicStream := stream != nil && !stream.Info().Private && !isPrivate
 		switch {
@@ -59,9 +61,7 @@ func (s *Server) checkWorkerStreams(m *fsm.Machine, f *wire.WorkerFunction) (has
 // declaresPrivateStream reports whether a function has subscribed itself to a private stream.
 func declaresPrivateStream(state *streamfsm.State, name string) bool {
 	return slices.ContainsFunc(state.Streams(), func(stream *streamfsm.Stream) bool {
-		return stream.Info().Private && slices.ContainsFunc(stream.Subscribers(), func(sub streamfsm.Subscriber) bool {
-			return sub.Function == name && sub.Settings.GetDeclared()
-		})
+		return stream.Info().Private && stream.IsDeclaredBy(name)
 	})
 }
 
@@ -114,7 +114,9 @@ func (s *Server) AwaitWorkerStreams(
 		// Another subscriber may have created a stream since the registration was checked.
 		if entry, ok := s.config.Table.Get(f.GetName()); ok && f != nil {
 			f.Namespace = streams.NamespaceOf(entry.Record)
-			s.config.Node.View(func(m *fsm.Machine) { hasConflict, _ = s.checkWorkerStreams(m, f) })
+			s.config.Streams.View(func(m *fsm.Machine, d streams.Directory) {
+				hasConflict, _ = s.checkWorkerStreams(m, d, f, entry.Record.GetNamespace())
+			})
 		}
 		resp = &wire.AwaitWorkerStreamsResponse{NotNow: "the worker's subscriptions have not started yet"}
 		for _, refusal := range s.config.Streams.AllRefusals() {
@@ -131,12 +133,12 @@ func (s *Server) AwaitWorkerStreams(
 
 func isSubscribedToAll(m *fsm.Machine, name string, wanted []function.StreamSubscription) bool {
 	state := fsm.StateOf[*streamfsm.State](m)
+	isActive := func(stream *streamfsm.Stream) bool {
+		subscription, _ := stream.Subscription(name)
+		return subscription.Active
+	}
 	for _, w := range wanted {
-		stream := state.Stream(w.Name)
-		if stream == nil {
-			return false
-		}
-		if subscription, ok := stream.Subscription(name); !ok || !subscription.Active {
+		if !slices.ContainsFunc(state.Namesakes(w.Name), isActive) {
 			return false
 		}
 	}

@@ -2,12 +2,15 @@ package streamapi
 
 import (
 	"context"
+	"crypto/sha256"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
-	"github.com/slimfaas/slimfaas/shared/function"
 	api "github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -18,9 +21,10 @@ const messageIDLength = 53
 // Batch turns the messages of one Submit request into commands. Its zero value is ready to use. It remembers the last
 // stream that it has found, because the messages of a batch usually go to the same one.
 type Batch struct {
-	isCurrent bool // a read barrier has passed since the batch arrived
-	lastName  string
-	lastScope api.Scope
+	isCurrent  bool // a read barrier has passed since the batch arrived
+	lastName   string
+	lastCaller *wire.StreamCaller
+	lastTarget streams.Target
 }
 
 // Prepare returns the command that publishes m, or else the result that refuses it. An error comes from the Raft node.
@@ -36,31 +40,38 @@ func (b *Batch) Prepare(ctx context.Context, a *API, m *wire.PublishMessage) (ra
 }
 
 func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage) (raftcmd.Command, error) {
-	if len(m.GetId()) != len(raftcmd.ID{}) || !function.ValidStreamName(m.GetStream()) {
+	if _, _, isValid := api.SplitName(m.GetStream()); !isValid || len(m.GetId()) != len(raftcmd.ID{}) {
 		return nil, refuse(api.InvalidName())
 	}
 	caller := m.GetCaller()
-	scope, err := b.authorize(ctx, a, m.GetStream(), caller)
+	target, err := b.authorize(ctx, a, m.GetStream(), caller)
 	if err != nil {
 		return nil, err
 	}
 	publication := streams.Publication{
 		ID:       raftcmd.ID(m.GetId()),
-		Stream:   m.GetStream(),
+		Stream:   target.Name,
 		Payload:  m.GetPayload(),
 		BodySize: m.GetBodySize(),
 		// The state machine checks this again, in case the stream is deleted and created anew meanwhile.
 		Access:        stream.Access{Internal: caller.GetInternal() || caller.GetTrusted(), Namespace: caller.GetNamespace()},
-		CreatePrivate: scope.Private || !caller.GetCreatesPublic(),
-		IsAnonymous:   m.GetAnonymous(),
-		Key:           m.GetKey(),
-		OrderingKey:   m.GetOrderingKey(),
+		CreatePrivate: target.Scope.Private || !caller.GetCreatesPublic(),
+		// Once a stream without a namespace is deleted, its name means another.
+		MustExist:   target.Exists && stream.ShortName(target.Name) == target.Name && a.Table.NamespaceRules().AreApart,
+		Audience:    target.Audience,
+		IsAnonymous: m.GetAnonymous(),
+		Key:         m.GetKey(),
+		OrderingKey: m.GetOrderingKey(),
 	}
-	if scope.Private {
-		publication.Access.Namespace = scope.Namespace
+	if target.Scope.Private || !target.Exists {
+		publication.Access.Namespace = target.Scope.Namespace
 	}
-	if caller.GetInNamespace() {
+	switch {
+	case caller.GetInNamespace():
 		publication.Audience = &caller.Namespace
+	case target.Audience != nil && len(publication.Key) > 0: // the edge has not hashed this audience
+		key := sha256.Sum256(slices.Concat(publication.Key, []byte(*target.Audience)))
+		publication.Key = key[:]
 	}
 	if m.GetParts() > 0 {
 		publication.Upload = raftcmd.Body{Parts: m.GetParts(), Size: m.GetBodySize(), Checksum: m.GetBodySum()}
@@ -68,48 +79,57 @@ func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage
 	return a.Streams.PreparePublish(ctx, publication)
 }
 
-// authorize returns the scope of the named stream, or of the one that publishing would create, if the caller may
-// publish to it. It refuses only on the basis of the current state.
-func (b *Batch) authorize(ctx context.Context, a *API, name string, caller *wire.StreamCaller) (api.Scope, error) {
-	if b.findStream(a, name) && api.MayPublish(caller, b.lastScope) {
-		return b.lastScope, nil
+// authorize returns the named stream, or the one that publishing would create, if the caller may publish to it. It
+// refuses only on the basis of the current state.
+func (b *Batch) authorize(ctx context.Context, a *API, name string, caller *wire.StreamCaller) (streams.Target, error) {
+	if b.lastName == name && proto.Equal(b.lastCaller, caller) {
+		return b.lastTarget, nil
+	}
+	if a.Table.NamespaceRules().AreApart { // a stream that is about to be created may change what the name means
+		if err := a.Streams.AwaitSync(ctx); err != nil {
+			return streams.Target{}, err
+		}
+	}
+	target := a.resolveForPublisher(name, caller)
+	if target.Exists && api.MayPublish(caller, target.Scope) {
+		b.lastName, b.lastCaller, b.lastTarget = name, caller, target
+		return target, nil
 	}
 	if !b.isCurrent {
-		err := a.Node.ReadBarrier(ctx)
-		if err != nil {
-			return api.Scope{}, err
+		if err := a.Node.ReadBarrier(ctx); err != nil {
+			return target, err
 		}
 		b.isCurrent = true
-		b.lastName = ""
 		return b.authorize(ctx, a, name, caller)
 	}
-	created := api.Scope{Private: !caller.GetCreatesPublic(), Namespace: caller.GetNamespace()}
 	switch {
 	case !a.Streams.Supported():
-		return created, refuse(api.Unavailable(api.ReasonOutdatedQueue))
-	case b.lastName == name, !api.MayPublish(caller, created):
-		return created, refuse(api.NotFound())
+		return target, refuse(api.Unavailable(api.ReasonOutdatedQueue))
+	case len(target.Ambiguous) > 0:
+		return target, refuseAmbiguous(name, target.Ambiguous)
+	case target.Exists, target.Name == "", !api.MayPublish(caller, target.Scope):
+		return target, refuse(api.NotFound())
 	case !a.Table.Synced():
-		return created, refuse(api.Unavailable("the stream does not exist, and the queue does not know yet whether a " +
+		return target, refuse(api.Unavailable("the stream does not exist, and the queue does not know yet whether a " +
 			"function subscribes to it. Retry the request, and check that a scaler is running."))
 	}
-	return created, nil
-}
-
-// findStream reports whether the named stream exists, and then makes it the batch's last stream.
-func (b *Batch) findStream(a *API, name string) bool {
-	if b.lastName != name {
-		a.Node.View(func(m *fsm.Machine) {
-			if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil {
-				b.lastName, b.lastScope = name, scopeOf(s.Info())
-			}
-		})
-	}
-	return b.lastName == name
+	return target, nil
 }
 
 // checkPublish tells the edge whether the caller may publish, before it uploads a large body.
 func (r *request) checkPublish(ctx context.Context) (any, error) {
+	mayPublish := false
+	r.viewState(func(state *stream.State) {
+		if s := state.Stream(r.GetStream()); s != nil && r.GetIsStoredName() {
+			mayPublish = api.MayPublish(r.GetCaller(), scopeOf(s.Info()))
+		}
+	})
+	switch {
+	case mayPublish:
+		return nil, nil
+	case r.GetIsStoredName():
+		return nil, refuse(api.NotFound())
+	}
 	batch := Batch{isCurrent: true}
 	_, err := batch.authorize(ctx, r.API, r.GetStream(), r.GetCaller())
 	return nil, err

@@ -44,10 +44,13 @@ type API struct {
 type request struct {
 	*API
 	*wire.StreamRequest
-	query    data.Query
-	snapshot api.Snapshot // set by viewState
-	w        httpapi.Recorder
-	bodySize uint64
+	query      data.Query
+	storedName string // of the requested stream
+	// viewState sets snapshot and directory.
+	snapshot  api.Snapshot
+	directory streams.Directory
+	w         httpapi.Recorder
+	bodySize  uint64
 }
 
 // handlers return the value to send as JSON, or nil if they have written the response or it is 204.
@@ -77,9 +80,13 @@ func (a *API) Serve(ctx context.Context, req *wire.StreamRequest) (*wire.StreamR
 	}
 	var value any
 	handle := handlers[req.GetOperation()]
-	if handle == nil || !a.Streams.Supported() {
+	switch {
+	case handle == nil || !a.Streams.Supported():
 		err = refuse(api.Unavailable(api.ReasonOutdatedQueue))
-	} else {
+	case req.GetStream() != "" && req.GetOperation() != wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH:
+		err = r.resolveStream()
+	}
+	if err == nil {
 		value, err = handle(r, ctx)
 	}
 	switch {
@@ -144,7 +151,8 @@ func problemOf(err *streams.Error) problem.Problem {
 
 // viewState calls read with the state of all streams, which does not change during the call.
 func (r *request) viewState(read func(*stream.State)) {
-	r.Node.View(func(m *fsm.Machine) {
+	r.Streams.View(func(m *fsm.Machine, d streams.Directory) {
+		r.directory = d
 		r.snapshot = api.Snapshot{CapturedAt: time.Now().UTC(), Revision: m.AppliedIndex()}
 		read(fsm.StateOf[*stream.State](m))
 	})
@@ -158,7 +166,7 @@ func (r *request) viewStream(read func(*stream.Stream, stream.Info) error) error
 	}
 	err := refuse(api.NotFound())
 	r.viewState(func(state *stream.State) {
-		if s := state.Stream(r.GetStream()); s != nil && isAllowed(r.GetCaller(), scopeOf(s.Info())) {
+		if s := state.Stream(r.storedName); s != nil && isAllowed(r.GetCaller(), scopeOf(s.Info())) {
 			err = read(s, s.Info())
 		}
 	})

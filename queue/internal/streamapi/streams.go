@@ -20,20 +20,23 @@ func (r *request) listStreams(context.Context) (any, error) {
 		return nil, err
 	}
 	page := api.Page[api.Stream]{Items: []api.Stream{}}
+	var storedNames []string
 	r.viewState(func(state *stream.State) {
 		for _, s := range state.Streams() {
 			info := s.Info()
-			if info.Name <= after || !strings.HasPrefix(info.Name, prefix) || !api.MayRead(r.GetCaller(), scopeOf(info)) {
+			name, isListed := r.directory.ListedName(s, r.GetCaller())
+			if !isListed || info.Name <= after || !strings.HasPrefix(name, prefix) || !api.MayRead(r.GetCaller(), scopeOf(info)) {
 				continue
 			}
 			if len(page.Items) == limit {
-				page.NextCursor = newCursor(list, page.Items[limit-1].Name)
+				page.NextCursor = newCursor(list, storedNames[limit-1])
 				return
 			}
 			page.Items = append(page.Items, r.describeStream(s, info))
+			storedNames = append(storedNames, info.Name)
 		}
 	})
-	r.addDetails(page.Items)
+	r.addDetails(page.Items, storedNames)
 	page.Snapshot = r.snapshot
 	return page, nil
 }
@@ -47,7 +50,7 @@ func (r *request) getStream(context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.addDetails(described)
+	r.addDetails(described, []string{r.storedName})
 	return described[0], nil
 }
 
@@ -60,7 +63,7 @@ func (r *request) deleteStream(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.Streams.Delete(ctx, r.GetStream(), generation)
+	return nil, r.Streams.Delete(ctx, r.storedName, generation)
 }
 
 func (r *request) wantsDetails() bool {
@@ -71,7 +74,7 @@ func (r *request) wantsDetails() bool {
 func (r *request) describeStream(s *stream.Stream, info stream.Info) api.Stream {
 	subscriptions := r.visibleSubscriptions(s, info)
 	described := api.Stream{
-		Name:                 info.Name,
+		Name:                 r.listedName(s),
 		Visibility:           function.Public.String(),
 		RetainedMessageCount: info.Count,
 		VisibleFunctionCount: len(subscriptions),
@@ -98,7 +101,7 @@ func (r *request) describeStream(s *stream.Stream, info stream.Info) api.Stream 
 }
 
 // addDetails adds the problems of each stream, if the request asks for details.
-func (r *request) addDetails(list []api.Stream) {
+func (r *request) addDetails(list []api.Stream, storedNames []string) {
 	if !r.wantsDetails() {
 		return
 	}
@@ -109,17 +112,17 @@ func (r *request) addDetails(list []api.Stream) {
 	}
 	for i := range list {
 		described := &list[i]
-		r.addRefusals(described)
-		_, described.Unread = slices.BinarySearch(unread, described.Name)
+		r.addRefusals(described, storedNames[i])
+		_, described.Unread = slices.BinarySearch(unread, storedNames[i])
 		if described.Unread {
-			described.SimilarName = typed.ClosestMatch(described.Name, consumed)
+			described.SimilarName = typed.ClosestMatch(storedNames[i], consumed)
 		}
 	}
 }
 
 // addRefusals lists the refused functions that the caller may see.
-func (r *request) addRefusals(described *api.Stream) {
-	for _, refusal := range r.Streams.Refusals(described.Name) {
+func (r *request) addRefusals(described *api.Stream, storedName string) {
+	for _, refusal := range r.Streams.Refusals(storedName) {
 		if r.seesFunction(refusal.Function) {
 			described.Refused = append(described.Refused, api.Refusal{Function: refusal.Function, Reason: refusal.Reason})
 		}

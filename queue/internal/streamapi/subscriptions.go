@@ -45,7 +45,7 @@ func (r *request) visibleSubscriptions(s *stream.Stream, info stream.Info) (visi
 			continue
 		}
 		described := api.Subscription{
-			Stream:                  info.Name,
+			Stream:                  r.listedName(s),
 			Function:                name,
 			Active:                  sub.Active,
 			Generation:              sub.Generation.String(),
@@ -100,9 +100,10 @@ func (r *request) listSubscriptions(context.Context) (any, error) {
 
 // findSubscription returns the requested subscription and its stream.
 func (r *request) findSubscription() (sub api.Subscription, info stream.Info, err error) {
+	name := r.subscriberName()
 	err = r.viewStream(func(s *stream.Stream, current stream.Info) error {
 		for _, candidate := range r.visibleSubscriptions(s, current) {
-			if candidate.Function == string(r.GetItem()) {
+			if candidate.Function == name {
 				sub = candidate
 				info = current
 				return nil
@@ -127,7 +128,7 @@ func (r *request) subscribe(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	name := string(r.GetItem())
+	name := r.subscriberName()
 	entry, ok := r.Table.Get(name)
 	if !ok || !r.seesFunction(name) {
 		return nil, r.functionNotFound()
@@ -142,7 +143,7 @@ func (r *request) subscribe(ctx context.Context) (any, error) {
 // a function messages, or publishers, that its own configuration does not admit.
 func checkManualSubscription(entry *table.Entry, info stream.Info) (reason string) {
 	spec := entry.Spec
-	declared, isDeclared := spec.StreamSubscription(info.Name)
+	declared, isDeclared := spec.StreamSubscription(stream.ShortName(info.Name))
 	hasPrivatePaths := spec.DefaultVisibility != function.Public ||
 		slices.ContainsFunc(spec.PathsStartWithVisibility, func(rule function.PathRule) bool {
 			return rule.Visibility != function.Public
@@ -162,7 +163,8 @@ func checkManualSubscription(entry *table.Entry, info stream.Info) (reason strin
 		return "a worker receives only the streams in subscribeStreams of its own configuration"
 	case !info.Private && (hasPrivatePaths || spec.RequireKey):
 		return "anyone may publish to this stream, but the function has private paths or requires an API key. To " +
-			"subscribe it nevertheless, add Public:" + info.Name + " to its " + function.AnnotationSubscribeStream
+			"subscribe it nevertheless, add Public:" + stream.ShortName(info.Name) + " to its " +
+			function.AnnotationSubscribeStream
 	}
 	return ""
 }

@@ -48,7 +48,7 @@ func (t *readTimes) hasReader(name string, now time.Time) bool {
 // recordRead notes that the requested stream has a reader, unless the caller only inspects it.
 func (r *request) recordRead() {
 	if !r.isPeek() {
-		r.Node.View(func(m *fsm.Machine) { r.reads.record(fsm.StateOf[*stream.State](m), r.GetStream(), time.Now()) })
+		r.Node.View(func(m *fsm.Machine) { r.reads.record(fsm.StateOf[*stream.State](m), r.storedName, time.Now()) })
 	}
 }
 

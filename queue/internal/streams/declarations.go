@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -13,7 +15,9 @@ import (
 type declaration struct {
 	streams    []function.StreamSubscription
 	unprefixed []string // see function.Specification.StreamsWithoutPrefix
-	namespace  string
+	namespace  string   // see NamespaceOf
+	// environment is the real namespace.
+	environment string
 	// isComplete is false if the record has problems, or comes from a scaler that does not know streams. Such a
 	// record neither starts nor ends a subscription.
 	isComplete bool
@@ -25,11 +29,12 @@ func declarationOf(entry *table.Entry) declaration {
 		return declaration{}
 	}
 	return declaration{
-		streams:    entry.Spec.SubscribeStreams,
-		namespace:  NamespaceOf(entry.Record),
-		joinsOnly:  entry.Spec.JoinsStreamsOnly,
-		isComplete: entry.Record.GetListsStreams() && len(entry.Record.GetProblems()) == 0 && entry.Err == nil,
-		unprefixed: entry.Spec.StreamsWithoutPrefix,
+		streams:     entry.Spec.SubscribeStreams,
+		namespace:   NamespaceOf(entry.Record),
+		environment: entry.Record.GetNamespace(),
+		joinsOnly:   entry.Spec.JoinsStreamsOnly,
+		isComplete:  entry.Record.GetListsStreams() && len(entry.Record.GetProblems()) == 0 && entry.Err == nil,
+		unprefixed:  entry.Spec.StreamsWithoutPrefix,
 	}
 }
 
@@ -42,8 +47,9 @@ func NamespaceOf(record *wire.FunctionRecord) string {
 	return record.GetNamespace()
 }
 
-func (d declaration) find(name string) (function.StreamSubscription, bool) {
-	return (&function.Specification{SubscribeStreams: d.streams}).StreamSubscription(name)
+// find returns the declaration of a stream's short name.
+func (d declaration) find(storedName string) (function.StreamSubscription, bool) {
+	return (&function.Specification{SubscribeStreams: d.streams}).StreamSubscription(stream.ShortName(storedName))
 }
 
 // claims counts the functions that name a stream.
@@ -56,7 +62,7 @@ type claims struct {
 type declarations struct {
 	mu         sync.RWMutex
 	byFunction map[string]declaration // by name in the function table
-	byStream   map[string]claims
+	byStream   map[string]claims      // by NAME for all namespaces, and by NAME@NAMESPACE
 }
 
 // update records a function's new entry, and reports whether that changes the declarations.
@@ -88,24 +94,26 @@ func (d *declarations) countClaims(declared declaration, delta int) {
 		return
 	}
 	for _, s := range declared.streams {
-		c := d.byStream[s.Name]
-		if declared.isComplete {
-			c.creators += delta
-		}
-		if s.Visibility != function.Public {
-			c.private += delta
-		}
-		d.byStream[s.Name] = c
-		if c == (claims{}) {
-			delete(d.byStream, s.Name)
+		for _, name := range []string{s.Name, environment.Published.Qualify(s.Name, declared.environment)} {
+			c := d.byStream[name]
+			if declared.isComplete {
+				c.creators += delta
+			}
+			if s.Visibility != function.Public {
+				c.private += delta
+			}
+			d.byStream[name] = c
+			if c == (claims{}) {
+				delete(d.byStream, name)
+			}
 		}
 	}
 }
 
-func (d *declarations) claimsOn(stream string) claims {
+func (d *declarations) claimsOn(storedName string) claims {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	return d.byStream[stream]
+	return d.byStream[storedName]
 }
 
 func (d *declarations) isEmpty() bool {

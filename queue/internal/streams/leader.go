@@ -8,6 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -123,7 +124,7 @@ func (l *leaderLoop) syncSubscriptions(ctx context.Context) error {
 			l.publishRefusals(p.refusals)
 			return nil
 		}
-		if !l.Supported() {
+		if p.kindVersion == 0 {
 			break
 		}
 		commands := p.commands[:min(len(p.commands), maxCommandsPerEntry)]
@@ -163,8 +164,12 @@ func (l *leaderLoop) makePlan() *planner {
 	if streamCount == 0 && l.declarations.isEmpty() {
 		return p
 	}
+	var apart environment.Rules // as the records show it, which may arrive before the rules
 	for _, entry := range l.config.Table.All() {
 		record := entry.Record
+		if record.GetWorkload() == record.GetName() && !record.GetTrustsOtherNamespaces() {
+			apart = environment.Rules{AreApart: true, Own: record.GetOwnNamespace(), OwnIsEnvironment: true}
+		}
 		if reason := names.HoldReason(record); reason != "" {
 			for _, wanted := range declarationOf(entry).streams {
 				p.refusals = append(p.refusals, Refusal{Stream: wanted.Name, Function: record.GetName(), Reason: reason})
@@ -181,8 +186,11 @@ func (l *leaderLoop) makePlan() *planner {
 	}
 	p.lossVersion = l.lossVersion()
 	stillMissing, longAbsent := map[string]time.Time{}, map[string]bool{}
-	l.config.Node.View(func(m *fsm.Machine) {
-		p.state = fsm.StateOf[*stream.State](m)
+	l.View(func(m *fsm.Machine, d Directory) {
+		p.Directory = d
+		if !p.rules.AreApart {
+			p.rules = apart
+		}
 		p.isGone = func(storedName string, maxAge time.Duration) bool {
 			since, wasMissing := l.missingSince[storedName]
 			if !wasMissing || names.IsUnwatched(m, storedName) { // it may exist where no scaler looks

@@ -26,7 +26,7 @@ type tableFunction struct {
 // planner computes the commands that make the subscriptions agree with the function table. It is pure. A command
 // may depend on the result of an earlier one, so the leader plans again until no command is left.
 type planner struct {
-	state      *stream.State
+	Directory
 	functions  map[string]tableFunction // by stored name
 	maxStreams uint32
 	nowUnixMs  int64
@@ -81,7 +81,9 @@ func (p *planner) plan() {
 	for _, storedName := range slices.Sorted(maps.Keys(p.functions)) {
 		f := p.functions[storedName]
 		for _, wanted := range f.streams {
-			requestsByStream[wanted.Name] = append(requestsByStream[wanted.Name], request{f, storedName, wanted})
+			for _, name := range p.streamsFor(storedName, f, wanted) {
+				requestsByStream[name] = append(requestsByStream[name], request{f, storedName, wanted})
+			}
 		}
 	}
 	// These commands lead the plan, so that the end of a log entry separates none of their pairs.
@@ -105,6 +107,23 @@ func (p *planner) plan() {
 			p.planDeletionIfUnused(s)
 		}
 	}
+}
+
+// streamsFor returns the stream that a declaration means, and any namesake to which it has subscribed the function
+// before. Such a subscription stays, because it may have a backlog.
+func (p *planner) streamsFor(storedName string, f tableFunction, wanted function.StreamSubscription) []string {
+	names := []string{p.SubscribedName(storedName, f.environment, wanted)}
+	isKept := func(s *stream.Stream) bool { return s != nil && s.Name() != names[0] && s.IsDeclaredBy(storedName) }
+	namesakes := []*stream.Stream{p.state.Stream(wanted.Name)}
+	if f.environment == p.rules.Own {
+		namesakes = p.state.Namesakes(wanted.Name)
+	}
+	for _, s := range namesakes {
+		if isKept(s) {
+			names = append(names, s.Name())
+		}
+	}
+	return names
 }
 
 func setsRetention(r request) bool { return r.isComplete && !r.joinsOnly }
@@ -268,12 +287,16 @@ func (p *planner) addSubscription(name string, r request, createStream bool) {
 }
 
 func (p *planner) addSubscribeCommand(name, storedName string, settings *wire.StreamSubscribe) {
-	p.commands = append(p.commands, &wire.StreamCommand{
+	command := &wire.StreamCommand{
 		Stream:     name,
 		Function:   storedName,
 		MaxStreams: p.maxStreams,
 		Command:    &wire.StreamCommand_Subscribe{Subscribe: settings},
-	})
+	}
+	if settings.GetCreate() && stream.ShortName(name) != name {
+		command.Version = stream.Version5
+	}
+	p.commands = append(p.commands, command)
 }
 
 func (p *planner) refuse(name string, r request, reason string) {

@@ -52,7 +52,7 @@ func converge(t *testing.T, m *fsm.Machine, functions map[string]tableFunction) 
 	state := fsm.StateOf[*stream.State](m)
 	for range 4 {
 		isGone := func(name string, _ time.Duration) bool { return name == "gone" }
-		p := planner{state: state, functions: functions, maxStreams: 1, isGone: isGone}
+		p := planner{Directory: Directory{state: state}, functions: functions, maxStreams: 1, isGone: isGone}
 		p.plan()
 		for _, c := range p.commands {
 			command, err := stream.EncodeCommand(c, nil)

@@ -62,7 +62,7 @@ func (s *State) CheckAppend(keys KeyFinder, command *wire.StreamCommand, payload
 	case !request.GetCreate():
 		return fsm.Result{Code: fsm.Stale, Detail: DetailNotCreatedYet}
 	default:
-		if refusal := s.checkCreate(command.GetStream(), command.GetMaxStreams()); refusal.Code != fsm.OK {
+		if refusal := s.checkCreate(command); refusal.Code != fsm.OK {
 			return refusal
 		}
 	}

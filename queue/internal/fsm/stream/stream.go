@@ -21,7 +21,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -37,6 +36,9 @@ const Version3 = 3
 // Version4 counts the unprocessed messages of a subscription that ends because its function is missing.
 const Version4 = 4
 
+// Version5 creates a stream whose name has a namespace. Only a command for such a stream uses it.
+const Version5 = 5
+
 // The retention of a new stream, until a subscriber's command sets another. A change of these numbers would change the
 // result of the commands in stored logs, so the defaults that users see travel in commands instead.
 const (
@@ -48,16 +50,21 @@ const (
 var Kind = fsm.Kind{
 	Number:                kindNumber,
 	Name:                  "stream",
-	Version:               Version4,
+	Version:               Version5,
 	SuppliesRemovedValues: true,
 	New: func() fsm.KindState {
-		return &State{byName: map[string]*Stream{}, deliveries: map[raftcmd.ID]*delivery{}}
+		return &State{
+			byName:      map[string]*Stream{},
+			byShortName: map[string][]*Stream{},
+			deliveries:  map[raftcmd.ID]*delivery{},
+		}
 	},
 }
 
 // State holds all streams.
 type State struct {
-	byName map[string]*Stream
+	byName      map[string]*Stream
+	byShortName map[string][]*Stream
 	// all is sorted by ID. Unlike byName, it includes the deleted streams that still have messages or deliveries.
 	all               []*Stream
 	deliveries        map[raftcmd.ID]*delivery
@@ -176,12 +183,12 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 // is due (see NextSweep).
 func (*State) CleanupCommand(int64) []byte { return nil }
 
-// checkCreate returns why no stream of this name can be created, or a result with the code OK.
-func (s *State) checkCreate(name string, maxStreams uint32) fsm.Result {
+// checkCreate returns why the command cannot create its stream, or a result with the code OK.
+func (s *State) checkCreate(command *wire.StreamCommand) fsm.Result {
 	switch {
-	case !function.ValidStreamName(name):
+	case !isValidName(command.GetStream(), command.GetVersion()):
 		return fsm.Result{Code: fsm.Invalid, Detail: "the stream's name is invalid"}
-	case len(s.byName) >= int(maxStreams):
+	case len(s.byName) >= int(command.GetMaxStreams()):
 		return fsm.Result{Code: fsm.Full, Detail: DetailTooManyStreams}
 	}
 	return fsm.Result{}
@@ -219,7 +226,7 @@ func (s *State) addStream(id uint64, record *wire.StreamRecord) *Stream {
 	}
 	s.all = append(s.all, stream)
 	if !record.GetDeleted() {
-		s.byName[record.GetName()] = stream
+		s.addName(stream)
 	}
 	return stream
 }
@@ -241,7 +248,7 @@ func (a applier) deleteStream(stream *Stream) fsm.Result {
 	for len(stream.subscriptions) > 0 {
 		a.endSubscription(stream, stream.subscriptions[0])
 	}
-	delete(a.byName, stream.record.GetName())
+	a.removeName(stream)
 	stream.record.Deleted = true
 	a.markDirty(stream)
 	a.trim(stream, 0, maxRemovalsPerCommand) // sweeps remove the rest

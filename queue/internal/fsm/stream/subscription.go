@@ -56,7 +56,7 @@ func (a applier) subscribe(stream *Stream, command *wire.StreamCommand) fsm.Resu
 	case a.subscriptionCount >= MaxSubscriptions:
 		return fsm.Result{Code: fsm.Full, Detail: DetailTooManySubscriptions}
 	case stream == nil:
-		if refusal := a.checkCreate(command.GetStream(), command.GetMaxStreams()); refusal.Code != fsm.OK {
+		if refusal := a.checkCreate(command); refusal.Code != fsm.OK {
 			return refusal
 		}
 		stream = a.createStream(command.GetStream(), settings.GetPrivate(), settings.GetNamespace(), command.GetSeed())

@@ -69,6 +69,14 @@ func (s *State) NamespaceOf(name string) (namespace string, ok bool) {
 	return s.functions[name].record.GetNamespace(), true
 }
 
+// HolderOf returns who has registered a name. See wire.WorkerFunction.
+func (s *State) HolderOf(name string) string {
+	if !s.HasFunction(name) {
+		return ""
+	}
+	return s.functions[name].record.GetHolder()
+}
+
 // IsInUse reports whether anything is stored under a name, including stream messages that are not calls yet. Such
 // a name must not pass to another namespace.
 func IsInUse(m *fsm.Machine, name string) bool {
