@@ -62,6 +62,7 @@ func (a Action) IsOpenToReplicas() bool { return a != 0 && a != LoadDashboard &&
 // Function is a read-only view of a function. *replica.Function implements it.
 type Function interface {
 	Spec() *function.Specification
+	Namespace() string
 	Trusts(netip.Addr) bool
 	TrustsRelay(netip.Addr) bool
 	IsNamespacePod(netip.Addr) bool

@@ -16,7 +16,7 @@ const (
 	DenyKeyHolder                      // the API key is valid, but not for this function
 	DenyOtherAddress                   // the function serves external callers only at its own address
 	DenyPrivatePath                    // the subscription is public, but a rule makes the path private
-	DenyOtherNamespace                 // the publisher is a replica or a job run in another namespace
+	DenyOtherNamespace                 // the event is for another namespace
 	Allow
 )
 
@@ -163,7 +163,7 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 	switch {
 	case !isSubscribed:
 		return Deny
-	case !r.Function.AcceptsEventsFrom(p.Addr):
+	case !p.reaches(r.Function):
 		return DenyOtherNamespace
 	case p.isInternalTo(r.Function):
 		return Allow

@@ -14,7 +14,7 @@ type Settings struct {
 // A Directory is a read-only view of the addresses of replicas and job runs. *replica.Set implements it.
 type Directory interface {
 	Trusts(netip.Addr) bool
-	NamespacesOf(netip.Addr) []string
+	NamespaceOf(netip.Addr) string
 	NamespacesTrusting(netip.Addr) []string
 	DataNamespaceOf(netip.Addr) (namespace string, ok bool)
 	StreamNamespaceOf(netip.Addr) (namespace string, found, ok bool)
@@ -34,6 +34,7 @@ type Principal struct {
 	KeyHolder string
 
 	settings Settings
+	target   Target
 	// isOtherProcess is true if the connection is known not to be that of a local function or job run.
 	isOtherProcess bool
 	// directory is consulted only when a decision depends on it, so that a public call costs no look-up.
@@ -89,7 +90,10 @@ func (p *Principal) TrustLocalProcess() { p.isInternal = p.isInternal || p.MayBe
 
 // isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.
 func (p *Principal) isTrustedReplica() bool {
-	return !p.fromWebPage && p.directory != nil && p.directory.Trusts(p.Addr)
+	if p.fromWebPage || p.directory == nil || p.isVisitor() {
+		return false
+	}
+	return p.directory.Trusts(p.Addr)
 }
 
 // isInternalToAny reports whether the principal is internal in at least one namespace.

@@ -43,10 +43,18 @@ func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wi
 // JobLookup asks which job a name means to the principal. Its namespace selects among namesakes, and grants nothing.
 func (p *Principal) JobLookup(name string) *wire.JobLookup {
 	lookup := &wire.JobLookup{Name: name}
-	if p.directory != nil {
-		lookup.CallerNamespaces = p.directory.NamespacesOf(p.Addr)
+	if namespace := p.Namespace(); namespace != "" {
+		lookup.CallerNamespaces = []string{namespace}
 	}
 	return lookup
+}
+
+// Namespace returns the namespace in which the principal runs, whatever its permissions, or "" for an outside caller.
+func (p *Principal) Namespace() string {
+	if p.directory == nil {
+		return ""
+	}
+	return p.directory.NamespaceOf(p.Addr)
 }
 
 // StreamCaller describes the principal of an action on streams. ok is false if its namespace is not known.
@@ -58,9 +66,10 @@ func (p *Principal) StreamCaller() (caller *wire.StreamCaller, ok bool) {
 		PublicAdministration: p.settings.PublicStreams,
 		CreatesPublic:        p.settings.PublicData,
 	}
-	if p.directory == nil {
+	if p.directory == nil || p.isVisitor() {
 		return caller, true
 	}
+	caller.Environment = p.Namespace()
 	caller.Namespace, caller.InNamespace, ok = p.directory.StreamNamespaceOf(p.Addr)
 	return caller, ok
 }
@@ -70,8 +79,8 @@ func PublisherOf(caller *wire.StreamCaller) *wire.Publisher {
 	return &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
 }
 
-// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's events stay in
-// its namespace, so one value holds for all subscribers.
+// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's event reaches one
+// namespace, so one value holds for all subscribers.
 func (p *Principal) EventPublisher() *wire.Publisher {
 	return &wire.Publisher{External: !p.isInternalToAny()}
 }

@@ -131,6 +131,8 @@ func (d *Doctor) addStoredState(ctx context.Context, in *health.Installation) {
 	in.StoredStateUnknown = err != nil
 	in.Schedules = report.GetSchedules()
 	in.UnreadStreams = report.GetUnreadStreams()
+	in.SharedStreams = report.GetSharedStreams()
+	in.AmbiguousShortNames = report.GetAmbiguousNames()
 	in.Limits = report.GetLimits()
 	in.RemovedJobs = report.GetRemovedJobs()
 	for _, demand := range report.GetFunctions() {

@@ -63,6 +63,8 @@ type Installation struct {
 	IssuesUnknown bool
 	UnreadStreams []*wire.UnreadStream
 	Limits        []*wire.LimitReport
+	// SharedStreams and AmbiguousShortNames are names that several Kubernetes namespaces have.
+	SharedStreams, AmbiguousShortNames []*wire.NameInNamespaces
 	// RemovedFunctions are the stored calls of unknown functions, and RemovedJobs the unknown jobs that have schedules.
 	RemovedFunctions []*wire.FunctionDemand
 	RemovedJobs      []string
@@ -224,7 +226,8 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 		check.Summary += fmt.Sprintf(", %d paused", in.Paused)
 	}
 	check.Issues = findWakeLoops(in)
-	check.Notes = slices.Concat(describeVanishedFunctions(in), describeScalerNotes(in))
+	check.Notes = slices.Concat(describeVanishedFunctions(in), describeScalerNotes(in),
+		describeAmbiguousShortNames(in.AmbiguousShortNames))
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"
 	}
@@ -240,6 +243,7 @@ func checkAsyncCalls(in *Installation, _ time.Time) Check {
 	check.Notes = slices.Concat(
 		DescribeScarceKeys(in.Limits),
 		DescribeUnreadStreams(in.UnreadStreams, in.Suggest),
+		describeSharedStreams(in.SharedStreams, in.Suggest),
 		describeRemovedFunctions(in))
 	if in.StoredStateUnknown || in.SessionsUnknown || in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The queue's leader did not respond."}

@@ -40,13 +40,16 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		return false
 	}
 	action := info.Action(r.Method)
-	f, decision := a.decideRoute(r, info, action)
-	if action == access.Call && f == nil && a.awaitWorkers(r) {
-		f, decision = a.decideRoute(r, info, action)
+	f, decision, ok := a.resolveAndDecide(w, r, info, action)
+	if ok && action == access.Call && f == nil && a.awaitWorkers(r) {
+		f, decision, ok = a.resolveAndDecide(w, r, info, action)
 	}
 	// The wait does not depend on whether the resource exists, so its duration reveals nothing.
-	if decision != access.Allow && action.IsOpenToReplicas() && a.AwaitAddress(r, info) {
-		f, decision = a.decideRoute(r, info, action)
+	if ok && decision != access.Allow && action.IsOpenToReplicas() && a.AwaitAddress(r, info) {
+		f, decision, ok = a.resolveAndDecide(w, r, info, action)
+	}
+	if !ok {
+		return false
 	}
 	if action == access.Call {
 		if f == nil && !a.KnowsAllFunctions() {
@@ -73,22 +76,29 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	return decision == access.Allow
 }
 
-// decideRoute applies the policy to the resource that the route names. f is the function to call or wake, if any.
-func (a *API) decideRoute(
-	r *http.Request, info *RequestInfo, action access.Action,
-) (f *replica.Function, decision access.Decision) {
+// resolveAndDecide applies the policy to the resource that the route names. f is the function to call or wake, if any.
+// If ok is false, it has written the error response.
+func (a *API) resolveAndDecide(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, action access.Action,
+) (f *replica.Function, decision access.Decision, ok bool) {
+	if !a.resolveName(w, r, info) {
+		return nil, access.Deny, false
+	}
 	resource := access.Resource{Path: info.Subpath, IsPreflight: info.IsPreflight}
 	switch {
 	case action == access.UseData:
 		resource.Namespace = data.ParseQuery(info.Query)["namespace"]
 	case action == access.Call, info.Family == route.WakeFunction:
 		f, _ = a.FindFunction(info.Name)
+		if f == nil && !info.RoutedByHost { // workers keep a name with a namespace when namespaces cease to be apart
+			f = a.findWorkers(info.Name, info.Caller.Namespace())
+		}
 		if f != nil && (action != access.Call || !f.IsTCPOnly()) {
 			resource.Function = f
 			resource.BypassesOwnAddress = a.bypassesOwnAddress(r, info, f)
 		}
 	}
-	return f, access.Decide(&info.Caller, action, resource)
+	return f, access.Decide(&info.Caller, action, resource), true
 }
 
 // AwaitAddress waits, once for each request, while the caller may be a replica or job run whose address is not known

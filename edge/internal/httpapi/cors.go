@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -29,7 +30,7 @@ func (a *API) handleCORS(
 	case a.StrictOrigins:
 		policy = a.applyStrictCors(r, info, requestRoute)
 	default:
-		policy = a.corsPolicyOf(a.functionDecidingCORS(requestRoute), info)
+		policy = a.corsPolicyOf(a.functionDecidingCORS(r, info, requestRoute), info)
 	}
 	headers, isPreflight := policy.ResponseHeaders(r.Method, r.Header)
 	if requestRoute.Family.ForbidsCrossOrigin() {
@@ -78,9 +79,13 @@ func (a *API) corsPolicyOf(f *replica.Function, info *RequestInfo) validate.Cors
 
 // functionDecidingCORS returns the function that a route calls, or nil. It also returns nil for a private path under
 // the function's name, whose 404 must look like that of a function that does not exist.
-func (a *API) functionDecidingCORS(requestRoute route.Route) *replica.Function {
+func (a *API) functionDecidingCORS(r *http.Request, info *RequestInfo, requestRoute route.Route) *replica.Function {
 	if !requestRoute.Family.CallsFunction() {
 		return nil
+	}
+	if a.Functions.NamespaceRules().AreApart {
+		caller := access.NewPrincipal(a.identifyCaller(r, info).caller, access.Keys{}, access.Settings{}, a.Functions)
+		requestRoute.SetName(a.matchName(&requestRoute, r.Method, &caller).name)
 	}
 	f, ok := a.FindFunction(requestRoute.Name)
 	if !ok {

@@ -10,7 +10,8 @@ import (
 )
 
 // FindFunction looks up a function by its exact name, then as name.namespace or an alias, and then as a short name in
-// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively.
+// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively. The name in a
+// request's route has already been resolved for its caller.
 func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true
@@ -30,10 +31,19 @@ func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	return a.Functions.GetInOwnNamespace(name)
 }
 
+// findWorkers returns the function of workers that a short name means to a caller in a namespace, or nil.
+func (a *API) findWorkers(name, namespace string) *replica.Function {
+	f, _ := a.Functions.ResolveShortName(name, namespace, replica.Any)
+	return f
+}
+
 // CanonicalFunctionName returns the name under which the function table lists a function, or name itself if
 // this edge does not know the function.
 func (a *API) CanonicalFunctionName(name string) string {
 	if f, ok := a.FindFunction(name); ok {
+		return f.Name()
+	}
+	if f := a.findWorkers(name, ""); f != nil {
 		return f.Name()
 	}
 	return name

@@ -66,6 +66,8 @@ type RequestInfo struct {
 	hasAwaitedAddress bool           // see API.AwaitAddress
 	wasShed           bool           // the request was refused because of CPU overload
 
+	hasAwaitedEnvironment bool // see API.AwaitEnvironment
+
 	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the
 	// functions' annotations allow.
 	strictOriginsExemption strictOriginsExemption

@@ -169,16 +169,19 @@ func (s *Set) NamespacesTrusting(addr netip.Addr) (namespaces []string) {
 	return namespaces
 }
 
-// AcceptsEventsFrom reports whether the function receives events published from addr. Events from a function
-// stay within its namespace, while those from anyone else reach all namespaces.
+// AcceptsEventsFrom reports whether the function receives events from addr that are not addressed to its namespace.
+// Those of a replica or job run stay in its own.
 func (f *Function) AcceptsEventsFrom(addr netip.Addr) bool {
 	publishers := f.set.ownersOf(addr)
 	return len(publishers) == 0 || slices.ContainsFunc(publishers, f.sharesNamespace)
 }
 
-// SharesNamespaceWith reports whether addr belongs to a replica in the function's namespace, or in any
-// namespace if namespaces trust each other.
+// SharesNamespaceWith reports whether addr belongs to a pod or replica in the function's namespace, or to a replica in
+// any namespace if namespaces trust each other.
 func (f *Function) SharesNamespaceWith(addr netip.Addr) bool {
+	if pod, isPod := f.set.environments.podAt(addr); isPod {
+		return pod.namespace == f.Namespace()
+	}
 	return slices.ContainsFunc(f.set.ownersOf(addr), f.sharesNamespace)
 }
 

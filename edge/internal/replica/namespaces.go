@@ -37,11 +37,3 @@ func (s *Set) ResolveDataNamespace(name string) (namespace string, ok bool) {
 	}
 	return "", false
 }
-
-// NamespacesOf returns the namespaces of the replicas and job runs at addr, whether or not they are trusted.
-func (s *Set) NamespacesOf(addr netip.Addr) (namespaces []string) {
-	for _, owner := range s.ownersOf(addr) {
-		namespaces = append(namespaces, owner.namespace)
-	}
-	return namespaces
-}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,7 +57,9 @@ type Set struct {
 
 	standing sync.Map // standing *Connection → *connectionSet, also for replicas that have left the table
 
-	eventIndex eventIndex
+	eventIndex         eventIndex
+	workersByShortName functionIndex
+	environments       environmentIndex
 
 	replicaProcesses *sockowner.Finder // for FindOrigin
 
@@ -73,6 +76,7 @@ type Set struct {
 // NewSet returns an empty Set that counts its calls in loads.
 func NewSet(loads *load.Tracker) *Set {
 	s := &Set{loads: loads, jobs: map[string]*functionSnapshot{}}
+	s.environments.records = map[string]*wire.FunctionRecord{}
 	s.replicaProcesses = sockowner.NewFinder(s.listProcessGroups)
 	return s
 }
@@ -105,7 +109,9 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	}
 	f := s.applyRecord(rec, spec)
 	now := time.Now()
-	s.starting.updatePods(now, rec.GetName(), runningPods(rec))
+	if !strings.HasPrefix(rec.GetName(), environment.RecordPrefix) {
+		s.starting.updatePods(now, rec.GetName(), runningPods(rec))
+	}
 	s.starting.update(now, rec.GetName(), awaitedReplicas(now, rec, spec))
 	if f == nil {
 		return
@@ -147,12 +153,8 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	if systemNamespace := rec.GetOwnNamespace(); systemNamespace != "" {
 		s.systemNamespaces.Store(systemNamespace, nil)
 	}
-	if rec.GetName() == wire.VacantHostsRecord {
-		s.vacantHosts.Store(new(rec.GetVacantHosts()))
-		return nil
-	}
 	if strings.HasPrefix(rec.GetName(), job.FunctionKeyPrefix) {
-		s.applyJob(rec, spec)
+		s.applyOtherRecord(rec, spec)
 		return nil
 	}
 	f, _ := s.Get(rec.GetName())
@@ -163,6 +165,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 		s.removeAddresses(f.snapshot.Load())
 		s.eventIndex.update(f, f.snapshot.Load(), nil)
 		s.updateAlias(f, f.Record(), nil)
+		s.updateWorkerIndex(f, f.Record(), nil)
 		f.applyRecord(&wire.FunctionRecord{
 			Name:    rec.GetName(),
 			Version: rec.GetVersion(),
@@ -183,6 +186,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	oldSnapshot := f.snapshot.Load()
 	f.applyRecord(rec, spec)
 	s.updateAlias(f, oldSnapshot.record, rec)
+	s.updateWorkerIndex(f, oldSnapshot.record, rec)
 	if isNew {
 		s.eventIndex.update(f, nil, f.snapshot.Load())
 		s.functions.Store(rec.GetName(), f)
@@ -195,6 +199,20 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	s.addAddresses(f.snapshot.Load())
 	s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
 	return f
+}
+
+// applyOtherRecord applies a record that is not that of a function. s.mu must be held.
+func (s *Set) applyOtherRecord(rec *wire.FunctionRecord, spec *function.Specification) {
+	switch name := rec.GetName(); {
+	case name == wire.VacantHostsRecord:
+		s.vacantHosts.Store(new(rec.GetVacantHosts()))
+	case name == environment.RulesRecord:
+		s.environments.applyRules(rec)
+	case strings.HasPrefix(name, environment.RecordPrefix):
+		s.environments.apply(time.Now(), rec)
+	default:
+		s.applyJob(rec, spec)
+	}
 }
 
 // AddHint adds a replica that a scaler announced ahead of the function table. The hint is used until it

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
@@ -35,6 +36,8 @@ const (
 // startingCallers tracks the replicas and job runs whose addresses are not in the function table yet. The zero value
 // is ready to use.
 type startingCallers struct {
+	isAwaiting atomic.Bool // awaited is not empty
+
 	mu       sync.Mutex
 	awaited  map[string]map[string]awaitedReplica // by record, and by the keys of awaitedReplicas
 	newestAt time.Time                            // when a replica was last added to awaited
@@ -104,6 +107,7 @@ func awaitsAddress(rec *wire.FunctionRecord, r *wire.Replica) bool {
 func (c *startingCallers) update(now time.Time, record string, starts map[string]time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer func() { c.isAwaiting.Store(len(c.awaited) > 0) }()
 	if c.changed != nil {
 		close(c.changed)
 		c.changed = nil
@@ -177,6 +181,7 @@ type unknownCaller struct {
 	addr         netip.Addr
 	isLocal      bool      // addr is in Set.LocalNetworks
 	runningSince time.Time // zero if its age is not considered
+	exceptRecord string    // a record whose replicas do not count
 }
 
 // isOlderThan reports whether the caller already existed before a replica that could run from start on.
@@ -193,7 +198,10 @@ func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Durati
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var listedAt time.Time // of the newest replica that the caller may be
-	for _, replicas := range c.awaited {
+	for record, replicas := range c.awaited {
+		if record == caller.exceptRecord {
+			continue
+		}
 		for _, r := range replicas {
 			if r.listedAt.After(listedAt) && !caller.isOlderThan(r.earliestStart) {
 				listedAt = r.listedAt
@@ -277,18 +285,33 @@ func (s *Set) TrackPublisher(addr netip.Addr, connectedAt time.Time) (mayBeStart
 	if access.IsLocalhost(addr) || len(s.ownersOf(addr)) > 0 {
 		return false // without taking a lock
 	}
-	return s.trackAddress(addr, s.starting.runningSince(addr, connectedAt)) > 0
+	return s.trackAddress(addr, s.runningSince(addr, connectedAt)) > 0
 }
 
 // WaitForPublisher waits until TrackPublisher would return false, or ctx ends.
 func (s *Set) WaitForPublisher(ctx context.Context, addr netip.Addr, connectedAt time.Time) {
-	s.waitFor(ctx, addr, s.starting.runningSince(addr, connectedAt))
+	s.waitFor(ctx, addr, s.runningSince(addr, connectedAt))
+}
+
+// runningSince is startingCallers.runningSince, but also knows the pods of environments.
+func (s *Set) runningSince(addr netip.Addr, connectedAt time.Time) time.Time {
+	pod, isPod := s.environments.podAt(addr)
+	listedAt := time.UnixMilli(pod.listedAtUnixMs)
+	if isPod && pod.expiresUnixMs == 0 && (connectedAt.IsZero() || listedAt.Before(connectedAt)) {
+		connectedAt = listedAt
+	}
+	return s.starting.runningSince(addr, connectedAt)
 }
 
 func (s *Set) waitFor(ctx context.Context, addr netip.Addr, runningSince time.Time) {
+	s.starting.waitWhile(ctx, func() time.Duration { return s.trackAddress(addr, runningSince) })
+}
+
+// waitWhile waits until remainingWait is not positive, or ctx ends. It asks again after each record.
+func (c *startingCallers) waitWhile(ctx context.Context, remainingWait func() time.Duration) {
 	for ctx.Err() == nil {
-		changed := s.starting.changeSignal()
-		remaining := s.trackAddress(addr, runningSince)
+		changed := c.changeSignal()
+		remaining := remainingWait()
 		if remaining <= 0 {
 			return
 		}
@@ -300,10 +323,14 @@ func (s *Set) waitFor(ctx context.Context, addr netip.Addr, runningSince time.Ti
 	}
 }
 
-// AwaitsNewAddress reports whether a replica or job run has just been listed without its address, so that a publisher
+// AwaitsNewAddress reports whether a pod, replica or job run has just been listed without its address, so that a caller
 // who connects now may have to wait.
 func (s *Set) AwaitsNewAddress() bool {
-	s.starting.mu.Lock()
-	defer s.starting.mu.Unlock()
-	return len(s.starting.awaited) > 0 && time.Since(s.starting.newestAt) < addressReportTimeout
+	return s.starting.awaitsNew() || s.environments.newPods.awaitsNew()
+}
+
+func (c *startingCallers) awaitsNew() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.awaited) > 0 && time.Since(c.newestAt) < addressReportTimeout
 }

@@ -1,9 +1,7 @@
 package replica
 
 import (
-	"cmp"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -13,7 +11,7 @@ import (
 // functions. It also tracks whether the functions span several namespaces, which publishing must know.
 // Writers hold Set.mu; readers take no lock.
 type eventIndex struct {
-	subscribers              sync.Map               // event name → []*Function, sorted by name and never modified
+	subscribers              functionIndex          // by event name
 	functionCountByNamespace map[string]int         // number of functions in each namespace
 	namespaceOf              map[*Function]string   // the namespace under which each function is counted
 	hasMultipleNamespaces    atomic.Bool            // there is more than one namespace
@@ -22,7 +20,7 @@ type eventIndex struct {
 }
 
 // Subscribers returns the functions that subscribe to an event, sorted by name. The caller must not modify the slice.
-func (s *Set) Subscribers(event string) []*Function { return s.eventIndex.lookup(event) }
+func (s *Set) Subscribers(event string) []*Function { return s.eventIndex.subscribers.lookup(event) }
 
 // HasMultipleNamespaces reports whether the functions are in more than one namespace.
 func (s *Set) HasMultipleNamespaces() bool { return s.eventIndex.hasMultipleNamespaces.Load() }
@@ -33,12 +31,6 @@ func (s *Set) SpansNamespaces() bool {
 	return s.HasMultipleNamespaces() || s.eventIndex.hasQualifiedNames.Load()
 }
 
-func (e *eventIndex) lookup(event string) []*Function {
-	value, _ := e.subscribers.Load(event)
-	functions, _ := value.([]*Function)
-	return functions
-}
-
 // update records that a function has changed. oldSnapshot is nil for a new function, and newSnapshot for a
 // removed one.
 func (e *eventIndex) update(f *Function, oldSnapshot, newSnapshot *functionSnapshot) {
@@ -47,12 +39,12 @@ func (e *eventIndex) update(f *Function, oldSnapshot, newSnapshot *functionSnaps
 		subscriptions = newSnapshot.spec.SubscribeEvents
 	}
 	for _, subscription := range subscriptions {
-		e.setSubscribed(f, subscription.Name, true)
+		e.subscribers.set(subscription.Name, f, true)
 	}
 	if oldSnapshot != nil {
 		for _, old := range oldSnapshot.spec.SubscribeEvents {
 			if !slices.ContainsFunc(subscriptions, func(s function.Subscription) bool { return s.Name == old.Name }) {
-				e.setSubscribed(f, old.Name, false)
+				e.subscribers.set(old.Name, f, false)
 			}
 		}
 	}
@@ -87,20 +79,4 @@ func (e *eventIndex) countNamespace(f *Function, newSnapshot *functionSnapshot) 
 		}
 	}
 	e.onlyNamespace.Store(only)
-}
-
-func (e *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {
-	subscribers := e.lookup(event)
-	i, found := slices.BinarySearchFunc(subscribers, f.name, func(other *Function, name string) int {
-		return cmp.Compare(other.name, name)
-	})
-	switch {
-	case found == subscribed:
-	case subscribed:
-		e.subscribers.Store(event, slices.Concat(subscribers[:i], []*Function{f}, subscribers[i:]))
-	case len(subscribers) == 1:
-		e.subscribers.Delete(event)
-	default:
-		e.subscribers.Store(event, slices.Concat(subscribers[:i], subscribers[i+1:]))
-	}
 }

@@ -6,6 +6,12 @@ import (
 	"strings"
 )
 
+// SetName replaces the name of the route's function. ForwardedPrefix stays as it is.
+func (r *Route) SetName(name string) { r.sentName, r.Name = r.SentName(), name }
+
+// SentName returns Name as it was before SetName.
+func (r *Route) SentName() string { return cmp.Or(r.sentName, r.Name) }
+
 // Renamed returns r with the function or job that it names replaced as the maps say. The path and the query that a
 // function receives stay as they are, and so does ForwardedPrefix.
 func (r Route) Renamed(functions, jobs map[string]string) Route {
@@ -19,8 +25,7 @@ func (r Route) Renamed(functions, jobs map[string]string) Route {
 		r.Subpath = renameSubscriber(r.Subpath, functions)
 	}
 	if name := functions[r.Name]; name != "" && r.Family.NamesFunction() && !r.RoutedByHost {
-		r.Name = name
-		r.isRenamed = true
+		r.SetName(name)
 	}
 	if r.Family.IsOperatorOnly() {
 		if query, err := url.ParseQuery(r.Query); err == nil && functions[query.Get("function")] != "" {

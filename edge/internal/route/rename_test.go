@@ -23,7 +23,7 @@ func TestRenamed(t *testing.T) {
 		}
 		want := Parse(strings.ReplaceAll(target, "@", "-2"))
 		want.rawPath = got.rawPath
-		want.isRenamed = got.isRenamed
+		want.sentName = got.sentName
 		if got.Family == Unknown || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, want %+v", target, got, want)
 		}

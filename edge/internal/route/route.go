@@ -98,8 +98,8 @@ type Route struct {
 	// RoutedByHost is true if the request was routed by a function's own host name (SlimFaas/Host).
 	RoutedByHost bool
 
-	isRenamed bool   // Name is not the one in rawPath
-	rawPath   string // the whole path as sent, still percent-encoded
+	sentName string // the name in rawPath, once Name has been replaced
+	rawPath  string // the whole path as sent, still percent-encoded
 }
 
 // QueueFamilies iterates over the families that the queue's leader serves.
@@ -221,9 +221,7 @@ func (r Route) ForwardedPrefix() string {
 	if r.RoutedByHost {
 		return "/"
 	}
-	if r.isRenamed {
-		r = Parse(r.rawPath)
-	}
+	r.Name = r.SentName()
 	const functionPrefix = "/function/"
 	if end := len(functionPrefix) + len(r.Name); len(r.rawPath) >= end &&
 		r.rawPath[:len(functionPrefix)] == functionPrefix &&

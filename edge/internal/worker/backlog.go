@@ -117,7 +117,7 @@ func (ca *call) queueEvent(body []byte, size int64) {
 			ca.fail(errDisconnected)
 			c.lostEventsWarningOnce.Do(func() {
 				c.hub.Log.Warn("worker disconnected before receiving its queued events",
-					"fn", c.function.GetName(), "replica", wire.WorkerName(c.id))
+					"fn", c.functionName(), "replica", wire.WorkerName(c.id))
 			})
 		},
 	})

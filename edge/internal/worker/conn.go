@@ -49,6 +49,7 @@ type conn struct {
 	registrationVerdicts  chan registrationVerdict // whether the queue accepted the initial registration
 	listedInFunctionTable notify.Signal            // signaled when this edge's function table lists the worker
 	resultSemaphore       chan struct{}            // semaphore for results in flight to the queue
+	tableName             atomic.Pointer[string]   // see functionName
 	resultSenders         sync.WaitGroup
 	sawActivity           atomic.Bool // something was received since the last checkHealth
 	unresponsive          atomic.Bool // pings are unanswered; written with mu held
@@ -105,7 +106,7 @@ func (c *conn) serve() {
 	c.close(0, "") // code 0 sends no close frame
 	_ = c.writer.socket.Close()
 	if c.function != nil {
-		c.hub.Log.Debug("worker disconnected", "fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "err", err)
+		c.hub.Log.Debug("worker disconnected", "fn", c.functionName(), "replica", wire.WorkerName(c.id), "err", err)
 	}
 	c.hub.mu.Lock()
 	delete(c.hub.conns, c.id)
@@ -161,7 +162,7 @@ func (c *conn) dispatchWaitingCallsLocked() {
 				earlierAttempt.fail(errSuperseded) // an earlier attempt of the same async call
 			}
 			c.activeCalls[ca.id] = ca
-			ca.responseSpool.functionName = c.function.GetName()
+			ca.responseSpool.functionName = c.functionName()
 		}
 		ca.slotGranted <- accepted
 	}

@@ -93,7 +93,7 @@ func (c *conn) checkHealth(now time.Time, currentSession uint64) {
 	pongTimeout := max(minPongTimeout, c.syncTimeout, c.asyncTimeout)
 	if unansweredFor >= pongTimeout || (unansweredFor >= unreachableTimeout && isPeerUnreachable(c.writer.socket.Conn)) {
 		c.hub.Log.Warn("closing the connection of an unresponsive worker",
-			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unansweredFor.Round(time.Second))
+			"fn", c.functionName(), "replica", wire.WorkerName(c.id), "after", unansweredFor.Round(time.Second))
 		c.close(websocket.CloseGoingAway, "ping timed out")
 		return
 	}

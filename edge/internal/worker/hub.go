@@ -75,6 +75,8 @@ type Identity struct {
 	// Namespace is the namespace of the function or job that has the caller's address. Empty means the
 	// namespace of SlimFaas itself.
 	Namespace string
+	// Environment is the namespace of a pod that is admitted for another reason than being a trusted replica or job run.
+	Environment string
 	// KeyOwner is the name of the API key's owner, and restricts the caller to the function names that
 	// Options.AllowedNames lists for that owner. If it is empty, the caller may register any name.
 	KeyOwner string

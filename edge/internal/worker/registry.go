@@ -31,6 +31,7 @@ const (
 type registrationVerdict struct {
 	code        wire.WorkerVerdict
 	retryReason string
+	name        string // of the function in the table; empty if it is the requested one
 }
 
 // register authorizes the worker, registers it with the queue, and waits until this edge's function table
@@ -108,7 +109,9 @@ func (c *conn) awaitSubscriptions() (permanentRefusal, retryReason string) {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, queueTimeout+wire.WorkerStreamsTimeout)
 	defer cancel()
-	resp, err := c.hub.Queue.AwaitWorkerStreams(ctx, &wire.AwaitWorkerStreamsRequest{Function: c.function})
+	registered := proto.CloneOf(c.function)
+	registered.Name = c.functionName()
+	resp, err := c.hub.Queue.AwaitWorkerStreams(ctx, &wire.AwaitWorkerStreamsRequest{Function: registered})
 	switch {
 	case err != nil:
 		return "", "the queue is not responding; try again"
@@ -221,6 +224,9 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 			if i < len(resp.GetVerdicts()) {
 				v.code = resp.GetVerdicts()[i]
 			}
+			if i < len(resp.GetNames()) {
+				v.name = resp.GetNames()[i]
+			}
 			shouldBackOff = c.applyVerdict(v, change.GetSession()) || shouldBackOff
 		}
 		if shouldBackOff {
@@ -305,6 +311,7 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	// Silent means that the worker gets events, but no new calls.
 	return &wire.WorkerJoin{
 		Function: c.function,
+		Naming:   &wire.WorkerNaming{Environment: c.identity.Environment},
 		Worker: &wire.Worker{
 			Id:         c.id,
 			Function:   c.function.GetName(),
@@ -314,6 +321,15 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	}
 }
 
+// functionName returns the name under which the queue has registered the worker's function. With several namespaces, it
+// may include one.
+func (c *conn) functionName() string {
+	if name := c.tableName.Load(); name != nil && *name != "" {
+		return *name
+	}
+	return c.function.GetName()
+}
+
 // applyVerdict acts on the queue's verdict. It reports whether the registration was scheduled for a retry.
 func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bool) {
 	isRegistered := v.code == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
@@ -321,6 +337,7 @@ func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bo
 	isFirstRegistration, phase := c.session == 0, c.phase
 	if isRegistered {
 		c.session = session
+		c.tableName.Store(&v.name)
 	}
 	c.mu.Unlock()
 	switch {
@@ -358,7 +375,7 @@ func (c *conn) submitResult(callID string, status int) {
 	}
 	result := &wire.EndWorkerCallRequest{
 		Id:       id[:],
-		Function: c.function.GetName(),
+		Function: c.functionName(),
 		Status:   uint32(status),
 	}
 	c.resultSenders.Go(func() {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,6 +32,9 @@ func (v *Snapshot) resolveDependency(namespace, name string) string {
 	if key, ok := v.findWorkload(namespace, name); ok {
 		return key
 	}
+	if key, ok := v.findWorkers(namespace, name); ok {
+		return key
+	}
 	if key, ok := v.nameByAlias[name]; ok && v.Functions[name] == nil {
 		return key
 	}
@@ -42,6 +46,18 @@ func (v *Snapshot) findWorkload(namespace, name string) (key string, ok bool) {
 	for _, key := range []string{name + "." + namespace, name} {
 		f := v.Functions[key]
 		if f != nil && f.Namespace == namespace && f.Kind != wire.KindWorker {
+			return key, true
+		}
+	}
+	return "", false
+}
+
+// findWorkers returns the key of the workers that a short name means in a namespace, if that key includes a namespace.
+// Those in SlimFaas's own serve all while it has no workload.
+func (v *Snapshot) findWorkers(namespace, name string) (key string, ok bool) {
+	for _, candidate := range []string{namespace, v.sharedNamespace} {
+		key = environment.Called.Qualify(name, candidate)
+		if f := v.Functions[key]; f != nil && f.Kind == wire.KindWorker && f.Namespace == candidate {
 			return key, true
 		}
 	}

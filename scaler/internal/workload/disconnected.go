@@ -130,7 +130,9 @@ func (s *Set) selectDisconnected(workloads map[string]*Function) {
 	selectNames(s.disconnected.recentNames)
 	for _, functions := range []map[string]*Function{workloads, s.workerFunctions} {
 		for _, fn := range functions {
-			selectNames(fn.Spec.DependsOn)
+			for _, name := range fn.Spec.DependsOn {
+				selectNames([]string{name, name + "." + fn.Namespace, name + "." + s.Namespace})
+			}
 		}
 	}
 	s.visibleDisconnected = selected

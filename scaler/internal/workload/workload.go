@@ -104,6 +104,8 @@ type Snapshot struct {
 
 	pauses      pauseState
 	nameByAlias map[string]string
+	// sharedNamespace is SlimFaas's own, unless it has a workload.
+	sharedNamespace string
 }
 
 // Set collects updates from the orchestrator and the queue, and builds Snapshots from them. It implements
@@ -219,8 +221,12 @@ func (s *Set) buildSnapshot() *Snapshot {
 		Deleted:         s.deletedFunctions(),
 		VacantHosts:     s.vacantHosts,
 		nameByAlias:     map[string]string{},
+		sharedNamespace: s.Namespace,
 	}
 	for _, fn := range s.byKey {
+		if fn.Namespace == s.Namespace {
+			snapshot.sharedNamespace = ""
+		}
 		if fn.ClaimedName != "" { // see PendingClaims
 			continue
 		}

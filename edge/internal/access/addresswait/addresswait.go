@@ -17,11 +17,13 @@ import (
 const (
 	waitTimeout = 5 * time.Second
 	maxWaiters  = 100
+	// maxNewPodWaiters is higher, because a pod that is not held is not refused: it reaches another environment.
+	maxNewPodWaiters = 10_000
 )
 
 // A Waiter holds a limited number of callers. The zero value is ready to use.
 type Waiter struct {
-	waiters atomic.Int32
+	waiters, newPodWaiters atomic.Int32
 }
 
 // Wait blocks until the caller's address is known, no address is expected any more, or the timeout expires. It reports
@@ -49,6 +51,20 @@ func (w *Waiter) WaitForPublisher(
 // WaitForPod is like Wait, for a caller that may be any new pod of a function's namespace.
 func (w *Waiter) WaitForPod(ctx context.Context, f *replica.Function, caller *access.Principal) bool {
 	return f.MayBeStartingPod(caller.Addr) && w.hold(ctx, caller.Addr, f.WaitForPodAddress)
+}
+
+// WaitForNewPod is like Wait, for a caller that may be a new pod of any environment.
+func (w *Waiter) WaitForNewPod(
+	ctx context.Context, functions *replica.Set, query replica.NewPodQuery,
+) (hasWaited, hasTimedOut bool) {
+	defer w.newPodWaiters.Add(-1)
+	if w.newPodWaiters.Add(1) > maxNewPodWaiters || !functions.TrackNewPod(query) {
+		return false, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	functions.WaitForNewPod(ctx, query)
+	return true, ctx.Err() != nil
 }
 
 func (w *Waiter) hold(ctx context.Context, addr netip.Addr, wait func(context.Context, netip.Addr)) bool {

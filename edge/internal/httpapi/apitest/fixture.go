@@ -73,9 +73,12 @@ func NewFixture(t testing.TB) *Fixture {
 		Namespace: "default",
 	})
 	addFunction("shady", function.Specification{DefaultTrust: function.Untrusted},
-		&wire.FunctionRecord{Replicas: []*wire.Replica{
-			{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
-		}})
+		&wire.FunctionRecord{
+			Namespace: "other",
+			Replicas: []*wire.Replica{
+				{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
+			},
+		})
 	addFunction("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	fx.API = httpapi.New(httpapi.Options{
 		Functions:     fx.Functions,

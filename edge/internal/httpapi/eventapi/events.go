@@ -50,10 +50,9 @@ func Register(api *httpapi.API, routes Routes) {
 			httpapi.RefuseFunctionTableNotSynced(w)
 			return
 		}
-		if info.Caller.MayGainPermissions() && dependsOnPublisher(api.Functions, info) {
-			api.AwaitAddress(r, info)
+		if addressEvent(api, w, r, info) {
+			routes.servePublish(w, r, info)
 		}
-		routes.servePublish(w, r, info)
 	})
 }
 

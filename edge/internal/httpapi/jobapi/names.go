@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -26,8 +26,7 @@ type jobRef struct {
 func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) (ref jobRef, ok bool) {
 	action := info.Action(r.Method)
 	name, match, ok := j.lookUpName(w, r, info, action)
-	if match.GetHasNamesakes() {
-		j.api.AwaitAddress(r, info) // a replica that has just started means the job of its own namespace
+	if match != nil && j.awaitNamespace(r, info, name, match) {
 		name, match, ok = j.lookUpName(w, r, info, action)
 	}
 	switch {
@@ -36,8 +35,11 @@ func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi
 	case isHidden(match) && !j.checkKeyForOtherNamespace(w, r, info):
 		return ref, false
 	case len(match.GetCandidates()) > 0:
-		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The job name "+name+
-			" is ambiguous. Add the namespace: "+strings.Join(match.GetCandidates(), " or ")+"."))
+		var namespaces []string
+		for _, candidate := range match.GetCandidates() {
+			namespaces = append(namespaces, job.NamespaceOf(nil, candidate))
+		}
+		httpapi.RefuseAmbiguous(w, environment.Called.ExplainAmbiguous("job", name, namespaces))
 		return ref, false
 	case match.GetHasNamesakes() && match.GetJob() == "":
 		httpapi.Refuse(w, validate.NotFound())
@@ -48,7 +50,34 @@ func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi
 	if isDefaultJob && r.Method != http.MethodPost && !match.GetHasNamesakes() {
 		ref.resolved = name // also lists what a removed job of that name has left
 	}
+	if namespace := j.confiningNamespace(info); isHidden(match) && namespace != "" && job.ShortName(name) == name {
+		// The queue knows the namespace only of internal callers, and would take this one for an outside caller.
+		ref.resolved = job.QualifiedName(name, namespace)
+	}
 	return ref, true
+}
+
+// confiningNamespace returns the caller's environment, or "" if its short names may mean the jobs of others.
+func (j Routes) confiningNamespace(info *httpapi.RequestInfo) string {
+	rules, namespace := j.api.Functions.NamespaceRules(), info.Caller.Namespace()
+	if !rules.AreApart || namespace == rules.Shared() {
+		return ""
+	}
+	return namespace
+}
+
+// awaitNamespace waits while the caller may be a new pod, to which the name means another job. It reports whether the
+// name must be looked up again.
+func (j Routes) awaitNamespace(r *http.Request, info *httpapi.RequestInfo, name string, match *wire.JobMatch) bool {
+	switch {
+	case job.ShortName(name) != name:
+		return false
+	case j.api.Functions.NamespaceRules().AreApart:
+		return j.api.AwaitEnvironment(r, info, func() string { return job.NamespaceOf(nil, match.GetJob()) })
+	case match.GetHasNamesakes():
+		j.api.AwaitAddress(r, info)
+	}
+	return match.GetHasNamesakes()
 }
 
 // isHidden reports whether the queue knows no job of that name that the caller may use.

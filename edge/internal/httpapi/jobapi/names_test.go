@@ -85,3 +85,27 @@ func TestPublicJobOfAnotherNamespaceAsksForKey(t *testing.T) {
 		}
 	}
 }
+
+func TestPodWithoutTheJobStartsNoOtherEnvironments(t *testing.T) {
+	t.Parallel()
+	fx := apitest.NewFixture(t)
+	fx.KeepNamespacesApart(&wire.NamespaceRules{})
+	submitted := ""
+	queue := &fakeQueue{
+		lookUp: func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+			return &wire.ListJobsResponse{Match: &wire.JobMatch{}}, nil
+		},
+		changeJobs: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+			submitted = changes[0].GetSubmit().GetJob()
+			return []*wire.OpResult{{Code: wire.Code_CODE_NOT_FOUND}}, nil
+		},
+	}
+	jobapi.Register(fx.API, jobapi.Routes{Queue: queue, Log: slog.New(slog.DiscardHandler)})
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://e/job/payout", strings.NewReader(`{}`))
+	r.RemoteAddr = apitest.PreviewPod
+	r.Header.Set("Content-Type", "application/json")
+	fx.API.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
+	if submitted != "payout.pr-1" {
+		t.Errorf("the queue was asked for a run of %q, want payout.pr-1", submitted)
+	}
+}

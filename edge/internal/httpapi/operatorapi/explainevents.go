@@ -7,6 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -15,7 +16,7 @@ import (
 // maxSkipAge is how long a skipped event is explained. It covers a nightly event.
 const maxSkipAge = 24 * time.Hour
 
-// addSkippedEvents warns of each event that has skipped a function because its publisher is in another namespace.
+// addSkippedEvents warns of each event that has skipped a function because it was for another namespace.
 func (o Routes) addSkippedEvents(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
 	if len(f.Spec().SubscribeEvents) == 0 || f.Record().GetNamespace() == "" {
 		return
@@ -28,9 +29,9 @@ func (o Routes) addSkippedEvents(ctx context.Context, f *replica.Function, e *pr
 			continue
 		}
 		isExplained[a.GetEvent()] = true
-		e.Warnings = append(e.Warnings, fmt.Sprintf("The event %q skipped %s %s ago, because it was published in "+
-			"another namespace. If it should arrive, publish it in the namespace %s, or make an async call.",
+		e.Warnings = append(e.Warnings, fmt.Sprintf("The event %q skipped %s %s ago, because it was published for "+
+			"another namespace. If it should arrive, publish it as %s.",
 			a.GetEvent(), f.Name(), typed.FormatDuration(max(age.Round(time.Second), time.Second)),
-			f.Record().GetNamespace()))
+			environment.Published.Qualify(a.GetEvent(), f.Namespace())))
 	}
 }

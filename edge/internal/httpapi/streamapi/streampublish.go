@@ -16,7 +16,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/callid"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -29,8 +28,7 @@ const publishRetryAdvice = "If you publish the message again, subscribers may re
 
 // servePublish stores the request as a message of a stream.
 func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-	if !function.ValidStreamName(info.Name) {
-		streams.WriteProblem(w, streams.InvalidName())
+	if !s.addressStream(w, r, info) {
 		return
 	}
 	if _, ok := s.api.ReadOrderingKey(w, r, info); !ok { // before the body is read
@@ -134,7 +132,7 @@ func (s *Routes) publishLargeBody(
 	if !caller.GetInNamespace() && s.api.AwaitAddress(r, info) { // the body cannot be sent twice
 		caller = s.identifyCaller(w, info)
 	}
-	if caller == nil || !s.checkPublish(w, r, info, info.Name, caller) {
+	if caller == nil || !s.checkPublish(w, r, info, &wire.StreamRequest{Stream: info.Name, Caller: caller}) {
 		return
 	}
 	var bodyHash hash.Hash
@@ -226,8 +224,8 @@ func (s *Routes) publish(
 // newStoredMessage returns the request that subscribers will receive.
 //
 // Credentials follow the rules of events. A message from a replica or a job run stays in its namespace, so it keeps
-// them. Anyone else's credentials go only to the one namespace that the installation has now, and to none if it has
-// several, unless the publisher asks to forward them.
+// them. Another pod's go to its environment. Anyone else's go only to the one namespace that the installation has now,
+// and to none if it has several, unless the publisher asks to forward them.
 func (s *Routes) newStoredMessage(
 	r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
 ) *wire.StoredRequest {
@@ -236,7 +234,11 @@ func (s *Routes) newStoredMessage(
 	stored.Publisher = access.PublisherOf(caller)
 	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true") {
 		credentials := message.TakeCredentials(stored)
-		if namespace, ok := s.api.Functions.OnlyNamespace(); ok && len(credentials) > 0 {
+		namespace, ok := s.api.Functions.OnlyNamespace()
+		if caller.GetEnvironment() != "" {
+			namespace, ok = caller.GetEnvironment(), true
+		}
+		if ok && len(credentials) > 0 {
 			stored.Publisher.Credentials = credentials
 			stored.Publisher.CredentialsNamespace = namespace
 		}

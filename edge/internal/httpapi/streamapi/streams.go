@@ -121,6 +121,9 @@ func (s *Routes) serveAdministration(w http.ResponseWriter, r *http.Request, inf
 		s.servePublish(w, r, info)
 		return
 	}
+	if info.Family == route.Stream && !s.addressStream(w, r, info) {
+		return
+	}
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
 		return
@@ -137,14 +140,11 @@ func (s *Routes) serveAdministration(w http.ResponseWriter, r *http.Request, inf
 		Query:     []byte(info.Query),
 	}
 	if strings.HasPrefix(pattern, "functions/") {
-		request.Item = []byte(s.api.CanonicalFunctionName(item))
+		request.Item = []byte(s.subscriberName(info, item))
 	}
 	switch {
 	case info.Family == route.Streams:
 		request.Operation = wire.StreamOperation_STREAM_OPERATION_LIST
-	case !function.ValidStreamName(info.Name):
-		streams.WriteProblem(w, streams.InvalidName())
-		return
 	case r.Method == http.MethodPost &&
 		(pattern == "functions/{}/read" || strings.HasPrefix(pattern, "functions/{}/ack/")):
 		s.refuseManualDelivery(w, r, info, request)
@@ -203,7 +203,8 @@ func (s *Routes) refuseManualDelivery(
 // CheckPublic reports whether a stream is open to an external caller, and refuses the request if not. It is if it is
 // public, or the caller turns out to be a local function.
 func (s *Routes) CheckPublic(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string) bool {
-	return s.api.FindLocalProcess(r, info) || s.checkPublish(w, r, info, stream, &wire.StreamCaller{})
+	return s.api.FindLocalProcess(r, info) ||
+		s.checkPublish(w, r, info, &wire.StreamRequest{Stream: stream, IsStoredName: true, Caller: &wire.StreamCaller{}})
 }
 
 // WriteReadError responds with a stream's error after a read from the queue has failed.
@@ -213,13 +214,10 @@ func (s *Routes) WriteReadError(w http.ResponseWriter, r *http.Request, err erro
 
 // checkPublish asks the queue whether a caller may publish to a stream, and refuses the request if not.
 func (s *Routes) checkPublish(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string, caller *wire.StreamCaller,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.StreamRequest,
 ) bool {
-	response := s.queryQueueLeader(w, r, &wire.StreamRequest{
-		Operation: wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH,
-		Caller:    caller,
-		Stream:    stream,
-	})
+	request.Operation = wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH
+	response := s.queryQueueLeader(w, r, request)
 	isAllowed := response.GetAnswer().GetStatus() == http.StatusNoContent
 	if response != nil && !isAllowed {
 		relayStreamResponse(w, info, response.GetAnswer())

@@ -96,10 +96,13 @@ func TestPublisherIdentityAndCredentials(t *testing.T) {
 	fx.addReplica("system", "home", "10.1.0.3", function.Trusted)
 	expect(apitest.ExternalPeer, &wire.StreamCaller{}, "")
 	expect(apitest.ExternalPeer, &wire.StreamCaller{}, "subscribers", "SlimFaas-Forward-Credentials: true")
-	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a", Trusted: true}, "subscribers")
-	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers", "Sec-Fetch-Site: cross-site")
-	expect("10.1.0.2:1", &wire.StreamCaller{InNamespace: true, Namespace: "a"}, "subscribers")
-	expect("10.1.0.3:1", &wire.StreamCaller{InNamespace: true, Trusted: true}, "subscribers")
+	untrusted := &wire.StreamCaller{InNamespace: true, Namespace: "a", Environment: "a"}
+	expect("10.1.0.1:1", &wire.StreamCaller{InNamespace: true, Namespace: "a", Environment: "a", Trusted: true}, "subscribers")
+	expect("10.1.0.1:1", untrusted, "subscribers", "Sec-Fetch-Site: cross-site")
+	expect("10.1.0.2:1", untrusted, "subscribers")
+	expect("10.1.0.3:1", &wire.StreamCaller{InNamespace: true, Environment: "home", Trusted: true}, "subscribers")
+	fx.SetEnvironment("a", false, "10.1.0.4:1")
+	expect("10.1.0.4:1", &wire.StreamCaller{Environment: "a"}, "a")
 
 	fx.addReplica("twin", "b", "10.1.0.1", function.Trusted)
 	if w := apitest.DoRequest(fx.API.PublicHandler(), "10.1.0.1:1", "POST", "/publish-stream/orders"); w.Code != 503 {
@@ -188,4 +191,21 @@ func TestIdempotencyKeyFollowsAudience(t *testing.T) {
 		}
 		seen = append(seen, key)
 	}
+}
+
+func TestReplicaIsExternalToTheStreamOfAnotherNamespace(t *testing.T) {
+	t.Parallel()
+	fx := newStreamFixture()
+	fx.KeepNamespacesApart(&wire.NamespaceRules{})
+	for name, want := range map[string]*wire.StreamCaller{
+		"orders@pr-1": {InNamespace: true, Namespace: "pr-1", Environment: "pr-1", Trusted: true},
+		"orders@prod": {},
+	} {
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.PreviewReplica, "POST", "/publish-stream/"+name)
+		if got := fx.published.GetCaller(); w.Code != http.StatusAccepted || !proto.Equal(got, want) {
+			t.Errorf("publishing to %s = %d as {%v}, want 202 as {%v}", name, w.Code, got, want)
+		}
+	}
+	w := apitest.DoRequest(fx.API.PublicHandler(), apitest.PreviewReplica, "GET", "/data/streams/orders@prod")
+	apitest.WantProblem(t, "reading the stream of another namespace", w, http.StatusNotFound)
 }

@@ -59,6 +59,7 @@ func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, 
 		return false
 	}
 	info.Caller.KeyHolder = credentialsOf(r, info).holder(routes.api.CallerKeys)
+	routes.api.AwaitEnvironment(r, info, func() string { return routes.api.Functions.NamespaceRules().Own })
 	if info.Caller.KeyHolder == "" {
 		routes.api.AwaitAddress(r, info)
 	}
@@ -99,6 +100,7 @@ func (routes Routes) workerIdentity(r *http.Request, info *httpapi.RequestInfo) 
 		return worker.Identity{Namespace: namespace}, true
 	}
 	identity.QuotaCaller = info.QuotaKey()
+	identity.Environment = caller.Namespace()
 	switch {
 	case caller.May(access.ChooseWorkerName):
 	case caller.KeyHolder != "":

@@ -1,0 +1,192 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// newEnvironmentsFixture returns an API whose sync calls and callbacks respond with the function's name.
+func newEnvironmentsFixture(t testing.TB, rules *wire.NamespaceRules) *apitest.Fixture {
+	t.Helper()
+	fx := apitest.NewFixture(t)
+	fx.KeepNamespacesApart(rules)
+	public, private := function.Default(), function.Default()
+	private.DefaultVisibility = function.Private
+	for _, name := range []string{"api.prod", "api.pr-1", "api.own", "auth.own", "payout.prod"} {
+		fx.AddWorkload(name, public)
+	}
+	fx.AddWorkload("db.prod", private)
+	fx.AddWorkload("db.pr-1", private)
+	for _, name := range []string{"pdf.prod", "pdf.pr-1", "mail.own", "only.prod", "ocr.prod"} {
+		_, namespace, _ := strings.Cut(name, ".")
+		fx.AddWorkers(name, namespace, public)
+	}
+	fx.AddWorkers("ocr.pr-1", "pr-1", private)
+	fx.AddWorkers("old", "prod", public)
+	writeName := func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+		_, _ = io.WriteString(w, info.Function.Name())
+		w.Header().Set("Prefix", info.ForwardedPrefix())
+	}
+	fx.API.Handle(route.Function, writeName)
+	fx.API.Handle(route.AsyncCallback, writeName)
+	return fx
+}
+
+// outcomeOf returns the function that a request reaches, or else the status.
+func outcomeOf(fx *apitest.Fixture, peer, target string, headers ...string) string {
+	w := apitest.DoRequest(fx.API.PublicHandler(), peer, http.MethodPost, target, headers...)
+	if w.Code != http.StatusOK {
+		return strconv.Itoa(w.Code)
+	}
+	return w.Body.String()
+}
+
+func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
+	t.Parallel()
+	const outside = apitest.ExternalPeer
+	shared, inOwn := &wire.NamespaceRules{}, &wire.NamespaceRules{OwnIsEnvironment: true}
+	withDefault, withPreview := &wire.NamespaceRules{DefaultNamespace: "prod"}, &wire.NamespaceRules{Previews: []string{"pr-1"}}
+	for _, c := range []struct {
+		rules            *wire.NamespaceRules
+		peer, name, want string
+	}{
+		{inOwn, apitest.PreviewReplica, "api", "api.pr-1"},
+		{inOwn, apitest.PreviewPod, "api", "api.pr-1"},
+		{inOwn, apitest.ProductionPod, "api", "api.prod"},
+		{inOwn, apitest.PreviewPod, "auth", "404"},
+		{withDefault, apitest.PreviewPod, "payout", "404"},
+		{inOwn, apitest.PreviewPod, "auth.own", "auth.own"},
+		{inOwn, apitest.PreviewReplica, "db", "db.pr-1"},
+		{inOwn, apitest.PreviewPod, "db", "404"},
+		{inOwn, apitest.PreviewReplica, "db.prod", "404"},
+		{withDefault, outside, "api", "api.own"},
+		{withDefault, apitest.OutsidePod, "payout", "404"},
+		{shared, apitest.PreviewPod, "PDF", "pdf.pr-1"},
+		{shared, apitest.PreviewPod, "PDF.prod", "pdf.prod"},
+		{shared, apitest.PreviewPod, "only", "404"},
+		{shared, apitest.PreviewPod, "mail", "mail.own"},
+		{inOwn, apitest.PreviewPod, "mail", "404"},
+		{shared, apitest.ProductionPod, "old", "old"},
+		{shared, apitest.PreviewPod, "old", "404"},
+		{shared, apitest.PreviewPod, "old.prod", "old"},
+		{shared, outside, "old", "old"},
+		{shared, outside, "only", "only.prod"},
+		{shared, outside, "pdf", "409"},
+		{shared, outside, "ocr", "ocr.prod"},
+		{withDefault, outside, "pdf", "pdf.prod"},
+		{withPreview, outside, "pdf", "pdf.prod"},
+	} {
+		fx := newEnvironmentsFixture(t, c.rules)
+		for _, target := range []string{"/function/%s/", "/async-function-callback/%s/1/success"} {
+			target = fmt.Sprintf(target, c.name)
+			if got := outcomeOf(fx, c.peer, target); got != c.want {
+				t.Errorf("%v: %s from %s = %s, want %s", c.rules, target, c.peer, got, c.want)
+			}
+		}
+	}
+}
+
+func TestOnlyTheAddressDecidesTheNamespace(t *testing.T) {
+	t.Parallel()
+	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{OwnIsEnvironment: true})
+	relayed := []string{"X-Forwarded-For: 10.1.0.1", "User-Agent: Mozilla/5.0", "Sec-Fetch-Site: same-origin"}
+	if got := outcomeOf(fx, apitest.PreviewPod, "/function/api/", relayed...); got != "api.pr-1" {
+		t.Errorf("a relayed call reaches %s, want api.pr-1", got)
+	}
+	if got := outcomeOf(fx, apitest.ProxyPeer, "/function/api/", "X-Forwarded-For: 10.2.0.1"); got != "api.pr-1" {
+		t.Errorf("a call through a trusted proxy reaches %s, want api.pr-1", got)
+	}
+	w := apitest.DoRequest(fx.API.PublicHandler(), apitest.PreviewPod, http.MethodGet, "/function/api/x")
+	if got := w.Header().Get("Prefix"); got != "/function/api" {
+		t.Errorf("forwarded prefix = %q, want /function/api", got)
+	}
+	w = apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, http.MethodGet, "/function/pdf/")
+	if want := "pdf.pr-1 or pdf.prod"; !strings.Contains(w.Body.String(), want) {
+		t.Errorf("response to an ambiguous name = %s, want %q in it", w.Body, want)
+	}
+	// The record of the address's new owner arrives first.
+	fx.SetEnvironment("prod", false, apitest.PreviewPod)
+	fx.SetEnvironment("pr-1", false)
+	if got := outcomeOf(fx, apitest.PreviewPod, "/function/api/"); got != "api.prod" {
+		t.Errorf("a call from a reassigned address reaches %s, want api.prod", got)
+	}
+}
+
+func TestNewPodWaitsForItsNamespace(t *testing.T) {
+	t.Parallel()
+	const newPod, reportDelay = "10.2.0.7:4000", 700 * time.Millisecond
+	for _, c := range []struct {
+		name, awaitingNamespace, peer, function, want string
+		wantDelay                                     time.Duration
+	}{
+		{"the pod", "pr-1", newPod, "api", "api.pr-1", reportDelay},
+		{"the pod, for a name that is only there", "pr-1", newPod, "web", "web.pr-1", reportDelay},
+		{"an outside pod", "pr-1", apitest.OutsidePod, "api", "api.own", reportDelay},
+		{"a full name", "pr-1", newPod, "api.own", "api.own", 0},
+		{"a known pod", "pr-1", apitest.ProductionPod, "api", "api.prod", 0},
+		{"a visitor from the internet", "pr-1", apitest.ExternalPeer, "api", "api.own", 0},
+		{"a pod to which the name means the same", "own", newPod, "api", "api.own", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fx := newEnvironmentsFixture(t, &wire.NamespaceRules{OwnIsEnvironment: true})
+			fx.SetEnvironment(c.awaitingNamespace, true)
+			defer time.AfterFunc(reportDelay, func() { fx.SetEnvironment(c.awaitingNamespace, false, newPod) }).Stop()
+			startedAt := time.Now()
+			got := outcomeOf(fx, c.peer, "/function/"+c.function+"/")
+			if delay := time.Since(startedAt); got != c.want || delay != c.wantDelay {
+				t.Errorf("%s reaches %s after %s, want %s after %s", c.name, got, delay, c.want, c.wantDelay)
+			}
+		})
+	}
+}
+
+func TestEventLoopPassesOnACallerThatMustWait(t *testing.T) {
+	t.Parallel()
+	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{OwnIsEnvironment: true})
+	fx.SetEnvironment("pr-1", true)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for peer, wantAdmitted := range map[string]bool{apitest.OutsidePod: false, apitest.ProductionPod: true} {
+		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/function/api/", nil)
+		r.RemoteAddr = peer
+		if got := fx.API.AdmitSyncCall(httptest.NewRecorder(), r, &httpapi.RequestInfo{}) != nil; got != wantAdmitted {
+			t.Errorf("the call from %s is admitted = %t, want %t", peer, got, wantAdmitted)
+		}
+	}
+}
+
+// BenchmarkAdmitByName compares the two forms of a name, from a pod among 200 environments.
+func BenchmarkAdmitByName(b *testing.B) {
+	fx := newEnvironmentsFixture(b, &wire.NamespaceRules{})
+	for i := 2; i < 200; i++ {
+		fx.SetEnvironment(fmt.Sprint("pr-", i), false, fmt.Sprintf("10.3.0.%d:1", i))
+		fx.AddWorkload(fmt.Sprint("api.pr-", i), function.Default())
+	}
+	for _, name := range []string{"api", "api.pr-1"} {
+		b.Run(name, func(b *testing.B) {
+			r := httptest.NewRequestWithContext(b.Context(), http.MethodGet, "/function/"+name+"/", nil)
+			r.RemoteAddr = apitest.PreviewPod
+			w, info := httptest.NewRecorder(), &httpapi.RequestInfo{}
+			b.ReportAllocs()
+			for b.Loop() {
+				if fx.API.AdmitSyncCall(w, r, info) == nil {
+					b.Fatalf("the call is refused: %s", w.Body)
+				}
+			}
+		})
+	}
+}
