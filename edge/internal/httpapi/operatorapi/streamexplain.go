@@ -50,11 +50,26 @@ func describeFullWindows(name string, all []streams.Stream, suggest wire.Suggest
 	return lines
 }
 
+// findDeclaredStream returns the index of the stream that a short name means to the named function, or -1.
+func findDeclaredStream(name, shortName string, all []streams.Stream) int {
+	listsFunction := func(s streams.Stream) bool {
+		if listed, _, _ := streams.SplitName(s.Name); listed != shortName {
+			return false
+		}
+		return slices.ContainsFunc(s.Functions, func(sub streams.Subscription) bool { return sub.Function == name }) ||
+			slices.ContainsFunc(s.Refused, func(r streams.Refusal) bool { return r.Function == name })
+	}
+	if i := slices.IndexFunc(all, listsFunction); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(all, func(s streams.Stream) bool { return s.Name == shortName })
+}
+
 // describeStreamConflicts returns a line for each stream that refuses the named function, or whose retention is not the
 // one that the function asks for.
 func describeStreamConflicts(name string, wanted []function.StreamSubscription, all []streams.Stream) (lines []string) {
 	for _, want := range wanted {
-		i := slices.IndexFunc(all, func(s streams.Stream) bool { return s.Name == want.Name })
+		i := findDeclaredStream(name, want.Name, all)
 		if i < 0 {
 			lines = append(lines, "stream "+want.Name+" has not been created; if this lasts, QUEUE_MAX_STREAMS is reached")
 			continue

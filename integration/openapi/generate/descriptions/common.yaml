@@ -79,13 +79,13 @@ access:
 parameters:
   function:
     in: path
-    text: The function's name. For a function in another namespace, use `name.namespace`.
+    text: The function's name, which on Kubernetes means the one in the caller's namespace, or `NAME.NAMESPACE`.
   path:
     in: path
     text: >-
       The path that the function receives. It may be empty or contain slashes, and is forwarded byte for byte, so
       turn off the escaping of slashes in a generated client.
-  event: {in: path, text: "The event's name, as listed in the subscribers' `SlimFaas/SubscribeEvents`."}
+  event: {in: path, text: "The event's name, as listed in the subscribers' `SlimFaas/SubscribeEvents`, or on Kubernetes `NAME@NAMESPACE`."}
   callId: {in: path, text: "The call's ID, from the `SlimFaas-Element-Id` header."}
   status: {in: path, text: "`success` if the work succeeded. Any other value, such as `error`, fails the attempt."}
   job: {in: path, text: "The job's name, or on Kubernetes `NAME.NAMESPACE`."}

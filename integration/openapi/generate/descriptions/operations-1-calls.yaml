@@ -19,7 +19,7 @@ sections:
         headers: [Preference-Applied, SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State, SlimFaas-Ordering-Key]
       default: {text: "The function's response, with whatever status it chose.", media: ["*/*"]}
     problems: [body-too-large, caller-limit, bad-gateway, no-replica, full 503, paused, asleep, broken-function,
-      unreachable, timeout, loop]
+      unreachable, timeout, loop, conflict]
     example: |
       curl http://127.0.0.1:30021/function/shop/hello/you
   - route: POST,GET /wake-function/{function}
@@ -63,7 +63,7 @@ sections:
         text: The call is stored on a majority of the queue nodes.
         headers: [SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State, SlimFaas-Ordering-Key]
     problems: [bad-request, body-too-slow, body-too-large, too-large, idempotency-key-reused, full, caller-limit,
-      unavailable, outcome-unknown]
+      unavailable, outcome-unknown, conflict]
     example: |
       id=$(curl -s -X POST http://127.0.0.1:30021/async-function/shop/hello/you \
         -H 'SlimFaas-Keep-Result: 1h' -w '%header{SlimFaas-Element-Id}')
@@ -206,7 +206,7 @@ sections:
         json: "[]EventResult"
         headers: [Preference-Applied]
       204: {text: "All deliveries have finished, whether or not they succeeded."}
-    problems: [not-found, body-too-slow, body-too-large, caller-limit, unavailable]
+    problems: [not-found, conflict, body-too-slow, body-too-large, caller-limit, unavailable]
     example: |
       curl -X POST http://127.0.0.1:30021/publish-event/price-changed/events -d '{"sku":42}'
 

@@ -3,11 +3,11 @@ access:
   callers who may use streams:
     name: stream
     text: >-
-      Operators, and internal callers for the streams of their namespace and for public streams. With
+      Operators, and internal callers for the streams of their namespace. With
       `EDGE_STREAMS_VISIBILITY=Public`, also external callers for public streams, who need an API key if the edge has
       keys.
     keys: true
-    problems: [key-required, not-found]
+    problems: [key-required, not-found, conflict]
   stream administrators:
     name: stream operator
     text: >-
@@ -17,7 +17,7 @@ access:
     problems: [key-required, not-found]
 
 parameters:
-  stream: {in: path, text: "The stream's name: 1 to 256 letters, digits, dots, underscores and hyphens."}
+  stream: {in: path, text: "The stream's name: 1 to 256 letters, digits, dots, underscores and hyphens. On Kubernetes, `@NAMESPACE` may follow."}
   messageId: {in: path, text: "The message's ID, from the response to its publisher or from the list of messages."}
   streamPrefix: {name: prefix, in: query, text: Lists only the streams whose names start with this text.}
   streamDetails: {name: details, in: query, type: boolean, text: Adds the subscriptions and the refused functions.}
@@ -63,7 +63,7 @@ sections:
         json: PublishedMessage
         headers: [Location, SlimFaas-Duplicate, SlimFaas-Ordering-Key, Warning]
     problems: &publishProblems [bad-request, not-found, body-too-slow, body-too-large, caller-limit, full, unavailable,
-      outcome-unknown]
+      outcome-unknown, conflict]
     example: |
       curl -X POST http://127.0.0.1:30021/publish-stream/orders/new -d '{"id":42}'
   - route: POST /data/streams/{stream}

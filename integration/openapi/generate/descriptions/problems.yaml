@@ -58,8 +58,10 @@ problems:
     statuses: [409]
     meaning: >-
       The current state does not allow the request. For example, the call to cancel is already running, its result
-      does not exist yet, or a counter holds text.
-    action: Read the current state and decide again. To wait for a call's result, use `GET /async-calls/{id}?wait=30s`.
+      does not exist yet, a counter holds text, or several Kubernetes namespaces have a short name.
+    action: >-
+      Read the current state and decide again. To wait for a call's result, use `GET /async-calls/{id}?wait=30s`. For a
+      name, use the full form that the detail shows.
   full:
     statuses: [429, 503]
     meaning: >-
