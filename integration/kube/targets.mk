@@ -7,6 +7,7 @@ demo_as = -image $(1)=$(root)/bin/demo-function,PORT=$(2)
 KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):dev=$(root)/bin/$(p) \
     -image slimfaas/$(p):next=$(root)/bin/$(p)$(comma)BUILD=next) \
   -image slimfaas/recorder:dev=$(root)/bin/recorder,HOST=0.0.0.0,PORT=8080,RECORD=/dev/null \
+  -image slimfaas/origin:dev=$(root)/bin/origin \
   -image slimfaas/tier:dev=$(root)/bin/tier -image curlimages/curl:latest=$(shell command -v curl) \
   $(call demo_as,axaguildev/fibonacci-api:latest,5000) $(call demo_as,axaguildev/fibonacci-batch:latest,5000) \
   $(call demo_as,library/mysql:8.0,3306)
@@ -14,9 +15,9 @@ KUBE_TIMEOUT := 20m
 # KUBE_PREBUILT=dir uses the Kubernetes programs in that directory. KWOK=false leaves out the simulated nodes.
 KWOK ?= true
 kube_cluster_flags = -kwok=$(KWOK) -prebuilt "$(KUBE_PREBUILT)" -logs 4000 -components ../components
-# The upgrade runs last, because the next test would have to replace all of our pods again.
+# These tests run last, because the next one would have to replace all of our pods again.
 kube_e2e = $(root)/bin/kube-e2e.test $(short) -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
-kube_last := ^TestChangesUnderLoad
+kube_last := ^Test(ChangesUnderLoad|Environments)
 kube_skipped := $(kube_last)
 KUBE_TESTS = $(root)/bin/kube-conformance.test -test.v \
     -test.run "$(or $(RUN),^TestConformance)" && \
@@ -28,12 +29,16 @@ bin/kubecluster: FORCE
 	@cd integration/kube && go build -o $(root)/bin/kubecluster ./cmd/kubecluster
 kube-test-programs:
 	@cd integration && go build -o $(root)/bin/recorder ./recorder
-	@cd integration/kube && go build -o $(root)/bin/tier ./cmd/tier
+	@cd integration/kube && go build -o $(root)/bin/ ./cmd/tier ./cmd/origin
+# BASE=REF adds the images of that commit, for the test of an upgrade.
+kube_base_images = $(if $(BASE),$(foreach p,edge queue scaler,-image slimfaas/$(p):base=$(base_dir)/$(p)))
+e2e-kube: export SLIMFAAS_BASE_COMMIT = $(base_commit)
+e2e-kube: $(BASE_BIN)
 e2e-kube: kube-packages build kube-test-programs ## test the installation on a local Kubernetes cluster (needs root); RUN=regexp
 	@cd scaler && go test -c -o $(root)/bin/kube-conformance.test ./internal/orchestrator/kube
 	@cd integration/kube && go test -c -o $(root)/bin/kube-e2e.test ./e2e
 	@cd integration/kube/e2e && \
-	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) -- bash -euc '$(KUBE_TESTS)'
+	  $(root)/bin/kubecluster $(kube_cluster_flags) $(KUBE_IMAGES) $(kube_base_images) -- bash -euc '$(KUBE_TESTS)'
 
 # Together the suites take hours, so each has a cluster of its own, and CI runs each as a step.
 kube_suites = long $(if $(RUN),,limits) helm edges nodes
