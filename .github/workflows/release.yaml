@@ -16,7 +16,7 @@ jobs:
         run: |
           address=${GITHUB_SERVER_URL#https://}/$GITHUB_REPOSITORY
           grep -qixF "module $address/deploy" deploy/go.mod || {
-            echo "::error::The module path is not $address. Change it first: docs/development/developing.md#make-a-release"
+            echo "::error::The module path is not $address. Change it first: docs/development/releasing.md#change-the-module-path"
             exit 1
           }
   ci:
