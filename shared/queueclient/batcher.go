@@ -220,7 +220,7 @@ func (b *batcher) keepSenderOrDeregister() bool {
 
 // expectCallersLocked is called when a batch has finished. Its callers often submit again at once, but one after
 // another, and a batch sent after the first of them would be nearly empty. For as long as this batch took, the next
-// ones therefore wait for an even share of the operations that are outstanding now (ADR 31). b.mu must be held.
+// ones therefore wait for an even share of the operations that are outstanding now. b.mu must be held.
 func (b *batcher) expectCallersLocked(took time.Duration) {
 	b.expectedOps = min((b.queuedOps+b.inFlightOps)/wire.MaxBatchesInFlight, maxExpectedOps)
 	b.expectedUntil = time.Now().Add(min(took, maxBatchDelay))

@@ -1,8 +1,3 @@
-// Package queueclient is the client that edges (the proxies) and scalers use to talk to the queue. It finds
-// the Raft leader, follows leader changes, and groups operations into batches.
-//
-// An operation ends in one of three ways: with a result, with ErrNotApplied (it was not applied and never
-// will be), or with ErrOutcomeUnknown (it may have been applied).
 package queueclient
 
 import (

@@ -74,7 +74,7 @@ func (e *EnqueueError) OutcomeUnknown() bool { return e.outcomeUnknown }
 type Enqueuer struct {
 	Queue Queue
 	// Deliverer, if not nil, lets the queue return a call's first attempt in its response when the call need
-	// not wait. This edge then makes the attempt at once (ADR 17).
+	// not wait. This edge then makes the attempt at once.
 	Deliverer *Deliverer
 }
 

@@ -1,9 +1,3 @@
-// Package app assembles one queue node from its parts: the embedded NATS server (the bus), the Raft node, a
-// copy of the function table (the list of deployed functions and their replicas), the dispatcher of async
-// calls and the RPC API. It defines the node's settings and the order in which the parts start and stop.
-//
-// The queue's clients are edges, which are the reverse proxies, and scalers, which start and stop replicas.
-// The scalers elect a leader of their own, which publishes the function table.
 package app
 
 import (

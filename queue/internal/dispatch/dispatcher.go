@@ -1,13 +1,3 @@
-// Package dispatch runs on the queue's leader and decides which edge (proxy process) delivers which async
-// call to which replica of a function. It manages concurrency slots, retries and session timeouts, and
-// reports demand (the number of unfinished calls of each function) to the scalers, which start and stop
-// replicas. A session is the registration of one edge or scaler process, kept alive by heartbeats. A grant is
-// the permission for one edge to make one attempt. The package proposes commands to the Raft log, but never
-// changes the state machine directly.
-//
-// The package has two layers, in separate files. The assigner makes all decisions, takes the time as an
-// argument, and never blocks. The Dispatcher wraps it with streams, timers and proposals. TestAssignerIsPure
-// enforces the separation.
 package dispatch
 
 import (

@@ -1,13 +1,3 @@
-// Package fsm implements the queue's replicated state machine. A Machine applies batches of commands from the
-// Raft log, and returns their results, change notifications, and the operations that persist the new state in
-// a key-value store.
-//
-// The machine tracks async calls, the sessions of edges and scalers, locks, uploads and idempotency keys. A
-// dead letter is a call that failed permanently and is kept so that an operator can redrive (requeue) or
-// purge it. Other replicated state is plugged in as a Kind (a pluggable state machine, such as that of jobs).
-//
-// The package is deterministic, so that all nodes reach the same state: it reads no clock, does no I/O,
-// starts no goroutines, and never lets map iteration order affect its output.
 package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"

@@ -13,7 +13,7 @@ import (
 // BenchmarkCodec encodes and decodes the commands of 200 calls with this package's own encoding. Each call
 // has three: Accept enqueues it with a 1 KB payload, Grant starts an attempt, and Finish records the result.
 // For comparison, the benchmark does the same with the most similar protobuf messages in shared/wire, where
-// TryResult corresponds to Finish (ADR 37).
+// TryResult corresponds to Finish.
 func BenchmarkCodec(b *testing.B) {
 	const calls = 200
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)

@@ -1,18 +1,3 @@
-// Package raftcmd defines the commands that are stored in the Raft log, and their versioned, checksummed
-// encoding. Each log entry holds one batch of commands, which package fsm applies.
-//
-// The proposer of a command makes all decisions: the command carries the outcome and every timestamp and
-// limit needed to apply it. This package therefore reads no clock, configuration or function settings, and
-// does no I/O.
-//
-// When package fsm does not carry out a command, the result is one of: duplicate (already done), conflict
-// (not possible in the current state), stale (the session or attempt has ended) and full (a limit is
-// reached). A session represents one running edge (reverse proxy) or scaler process, and is live until it is
-// closed or expires.
-//
-// A call is an HTTP request that is queued for a function, and an attempt is one delivery of it. An
-// unfinished call is Queued (ready for an attempt), Delayed (not due yet), Running or AwaitingCallback. A
-// dead letter is a call that has failed permanently.
 package raftcmd
 
 import "fmt"

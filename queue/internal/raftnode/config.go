@@ -144,6 +144,6 @@ func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc.NoSnapshotRestoreOnStart = true // the state store on disk already includes the latest snapshot
 	rc.Logger = logger
 	rc.NoLegacyTelemetry = true
-	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal (ADR 11)
+	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal
 	return rc
 }

@@ -1,12 +1,3 @@
-// Package raftnode runs a queue node's state machine on hashicorp/raft. It provides snapshots, leadership,
-// membership changes, batching of proposals, and linearizable reads, and it inspects, recovers and restores
-// the data directories of stopped nodes. Only this package and its subpackages import the Raft library.
-//
-// Open starts a Node. Propose writes commands, ReadBarrier followed by View reads the state, and OnLeading
-// registers a duty: a function that runs while the node is the leader.
-//
-// The subpackage logstore stores the log, transport wraps the library's network transport, and admission
-// decides whether a node whose directory may have been lost or rolled back can vote.
 package raftnode
 
 import (

@@ -1,11 +1,3 @@
-// Package rpc implements the RPC services of a queue node, which edges, scalers and other nodes call. It
-// validates requests, turns them into Raft commands, and maps the results to response codes. All replicated
-// decisions are made by package fsm.
-//
-// Each client has a role (edge, scaler or queue), determined by its token. Methods that write, or that read
-// consistently, work only on the leader; other nodes return the error of Server.NotLeader, which redirects
-// the client. A read barrier is the wait that confirms the leadership and makes all committed entries
-// visible.
 package rpc
 
 import (

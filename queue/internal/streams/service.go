@@ -1,5 +1,3 @@
-// Package streams is the part of streams that runs on the queue's leader. It builds the commands of the state machine
-// in fsm/stream, makes the subscriptions follow the function table, and removes expired messages.
 package streams
 
 import (

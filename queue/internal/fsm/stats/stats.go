@@ -1,11 +1,3 @@
-// Package stats implements the pluggable state machine (see fsm.Kind) that stores usage statistics: the
-// calls, replicas and wakes (starts from zero replicas) of each function, summed over fixed time buckets
-// called steps. Every event is counted in two ranges, the last hour and the last week, which have different
-// step lengths. Consecutive steps are stored together in a page.
-//
-// A function's replica count (wire.StatsLevel) applies until the next one is reported. Only the leading
-// scaler may report replica counts, and its time as leader is called its term. A step during which a function
-// slept (had no replicas) is all zeros and takes no space, so nothing is written while the system is idle.
 package stats
 
 import (

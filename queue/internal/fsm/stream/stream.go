@@ -1,10 +1,3 @@
-// Package stream implements the pluggable state machine (see fsm.Kind) that stores streams: named sequences of
-// messages, each of which every subscribing function receives as an async call.
-//
-// A message's payload is stored once. A subscription is a position in its stream, and only the messages just behind
-// that position are calls, here called deliveries. A message leaves its stream by age or by the stream's length,
-// whoever has received it, and for lack of space only if no subscriber loses it. Its payload stays for as long as a
-// delivery needs it, such as a dead letter.
 package stream
 
 import (

@@ -1,13 +1,3 @@
-// Package admission decides whether a node may accept Raft log entries, whether it may vote, and whether it
-// must stop. It does no I/O and reads no clock.
-//
-// Raft relies on each voter to remember its votes and the entries that it has acknowledged. A voter whose
-// data directory was lost or rolled back to an older copy does not, and its vote can undo committed entries.
-// The Raft library has no such check, so this package decides from the directory's contents, the other
-// members' reports, and the membership (ADR 15).
-//
-// An incarnation is one run of a node's process. To refill a node is to replace its lost directory with data
-// from the leader.
 package admission
 
 import (

@@ -39,7 +39,7 @@ type LogAndStableStore interface {
 	Get(key []byte) ([]byte, error)
 }
 
-// ChecksummedLog adds three protections to the on-disk log (ADR 15): it checksums every log entry and stable
+// ChecksummedLog adds three protections to the on-disk log: it checksums every log entry and stable
 // store value and verifies them on each read, it tracks how long writes take, and it retries writes that must
 // not fail.
 //

@@ -21,7 +21,7 @@ import (
 // page.
 const fsyncsPerBoltCommit = 2
 
-// LogKind selects where Raft log entries are stored (ADR 13). The term and vote are always in raft.db.
+// LogKind selects where Raft log entries are stored. The term and vote are always in raft.db.
 type LogKind string
 
 const (

@@ -8,7 +8,7 @@ import (
 )
 
 // payloadLog lets the state store read the payloads of calls from the Raft log, so that it need not store a
-// second copy (ADR 32).
+// second copy.
 type payloadLog struct{ segments recordReader }
 
 // PayloadReader returns the state store's view of the log. It returns nil if the log is kept in bbolt

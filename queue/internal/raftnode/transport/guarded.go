@@ -40,7 +40,7 @@ type Gate interface {
 
 // GuardedTransport wraps the network transport of the Raft library, hashicorp/raft, and blocks the messages
 // that this node must not send or receive. The library lets any node vote, even one that has lost its data,
-// and keeps sending heartbeats while its disk is stalled (ADR 15).
+// and keeps sending heartbeats while its disk is stalled.
 type GuardedTransport struct {
 	*Network
 	// LogStore supplies further entries to add to outgoing AppendEntries requests, so that a lagging follower
@@ -128,7 +128,7 @@ func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 // follower with a slow disk still responds to them. All others must go through Raft's main loop, because the
 // library runs the handler concurrently with that loop. If a heartbeat deposed a leader between two steps of
 // the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
-// entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
+// entries with the same index and term, so the nodes' states would diverge permanently.
 func (g *GuardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	g.Network.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {

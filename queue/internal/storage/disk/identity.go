@@ -12,7 +12,7 @@ import (
 
 // IdentityFile is the file that records which node and which Raft log a data directory belongs to. It is
 // needed because a log store opens a missing or truncated file as an empty log. The node would then not know
-// its earlier votes and acknowledgements, and could contradict them (ADR 15).
+// its earlier votes and acknowledgements, and could contradict them.
 const IdentityFile = "member"
 
 const identityVersion = 1

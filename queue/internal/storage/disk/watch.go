@@ -3,6 +3,16 @@
 // reports.
 //
 // The ballast is a file that reserves space, and is released to let essential writes succeed on a full disk.
+//
+// # Failed writes
+//
+// Linux reports a failed fsync once, and then serves the unwritten data from its cache. After a write fails for any
+// reason except a full disk, the node therefore creates the file "distrusted" and exits. The next start drops the
+// cached pages with POSIX_FADV_DONTNEED. The file needs no fsync, because a power cut also empties the cache.
+//
+// Writing the bytes again would not be enough, because ext4 can still return zeros after the next mount. With some
+// kernels, ext4 also returns EIO for a block whose first write failed. That start therefore zeroes each block that is
+// unreadable and not allocated on disk (FIEMAP_EXTENT_DELALLOC).
 package disk
 
 import (

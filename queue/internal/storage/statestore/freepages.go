@@ -14,7 +14,7 @@ import (
 
 // bbolt reuses the pages of deleted values, but never shrinks a file. A starting store therefore rewrites a file that
 // is mostly free. A running store punches holes where the free pages are, which needs no space for a copy and works
-// however much of the file is still in use (ADR 15).
+// however much of the file is still in use.
 
 const (
 	// The file is compacted at startup if its free space is at least minFreeBytesToCompact and at least three

@@ -12,7 +12,7 @@ import (
 )
 
 // A payload is already on disk in the Raft log when its entry is applied. While the log has it, the state
-// file (the store's bbolt database) holds only a reference to it (ADR 32).
+// file (the store's bbolt database) holds only a reference to it.
 //
 // References have their own bucket. Each value in it is a list of up to 128 references, sorted by sequence
 // number, which is also log order. A reference consists of the sequence number (8 bytes), the entry's index

@@ -1,14 +1,3 @@
-// Package statestore persists a queue node's state machine: the key-value operations that package fsm emits,
-// together with the index of the last Raft log entry that they reflect.
-//
-// Entries are not synced one by one, because the Raft log is the source of truth. Commit adds operations to a
-// layer, an in-memory write buffer that is readable at once. A goroutine flushes each full layer: it writes
-// the layer and its index to a bbolt file in one synced transaction, so the file always holds the state at
-// exactly one index. A crash loses only the unflushed layers, which are replayed from the log. The layers are
-// flushed before the log is compacted, that is, before its old entries are deleted (ADR 9).
-//
-// Small values are packed into blocks (see block.go), and payloads that are still in the log are stored as
-// references to it (see reference.go).
 package statestore
 
 import (

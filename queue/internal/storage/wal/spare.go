@@ -21,8 +21,8 @@ const (
 )
 
 // spareFile is the file of an obsolete segment (a part of the log that has been compacted away), kept for
-// reuse. Its blocks have been written before, so syncing an append to it updates no file system metadata (ADR
-// 30). Spare files do not survive a restart: Open deletes them.
+// reuse. Its blocks have been written before, so syncing an append to it updates no file system metadata.
+// Spare files do not survive a restart: Open deletes them.
 type spareFile struct {
 	file *os.File
 	path string

@@ -1,15 +1,3 @@
-// Package wal is a write-ahead log that stores the Raft log as numbered records in append-only segment files. An
-// append is one write and one fdatasync. Every record has a checksum, which Read verifies. Open discards damage that
-// a torn final write can explain, and reports any other damage with its location (ADR 13).
-//
-// A segment consists of a header and records, followed by zeros:
-//
-//	header  "SFLOG\x00\x00\x01", index of the first record (8 bytes), salt (8), CRC-32C of these (4), zeros (4)
-//	record  CRC-32C of the rest (4), data length (4), index (8), file offset at which its append began (4),
-//	        first half of the segment's salt (4), data, zero padding to a multiple of 8
-//
-// Integers are little-endian. Files of obsolete segments are reused (see spare.go), so old data may follow the last
-// record of the newest segment. The random salt distinguishes current records from such leftovers.
 package wal
 
 import (
