@@ -3,6 +3,10 @@
 // The buckets are log-linear, as in HdrHistogram: each doubling of the duration is divided into four buckets of
 // equal width. Their bounds include 1 ms, 2 ms, 4 ms and so on. The bounds and the encoding are sent between
 // releases and stored by the queue, so they must never change.
+//
+// A mean hides slow calls, and percentiles cannot be averaged across edges or over time. The edge's counters, its
+// reports and the queue's statistics therefore all use this histogram, and the Prometheus buckets are sums of its
+// buckets. The query parameter "step" merges histograms on the server, so no client needs to know the buckets.
 package histogram
 
 import (

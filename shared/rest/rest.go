@@ -7,6 +7,12 @@
 //
 // Setting GOMAXPROCS in the environment turns this package off. RUNTIME_TUNING=false turns off both this
 // package and the raw system calls of package socket (see settings.Runtime).
+//
+// The program counts as idle after five seconds without work. A request or a write to the queue's disk restores
+// GOMAXPROCS before that work starts, and other work restores it within a second through its CPU usage.
+//
+// The price is that each change briefly stops the program, and that unannounced work may run on one CPU for up to a
+// second. The gain depends on details of the Go scheduler, so measure it again after a Go upgrade.
 package rest
 
 import (

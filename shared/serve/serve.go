@@ -1,13 +1,3 @@
-// Package serve runs an http.Server with SlimFaas's limits, and shuts it down without losing a request.
-//
-// A new connection may be silent for 60 s, and a request header must arrive within 5 s of its first byte. By
-// default it may have 16 KiB, and idle connections stay open for 60 s. The total time to write a response is not
-// limited, because responses may stream for hours. The server speaks HTTP/1.1 and HTTP/2, the latter also without
-// TLS (by prior knowledge).
-//
-// With Options.Plain, the server has a fast path that serves simple HTTP/1.1 requests (see package http1)
-// without net/http's server. A fast path connection can also be detached: removed from Go's network poller
-// and served by an EventLoop.
 package serve
 
 import (

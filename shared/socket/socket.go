@@ -1,13 +1,3 @@
-// Package socket decides when the peer of a TCP connection is silent (see SilenceTimeout). It also reads and writes
-// connections with raw system calls, which saves CPU time in idle programs.
-//
-// The Go runtime has a monitor thread (sysmon) that looks for blocked system calls. In an idle program, every
-// ordinary system call wakes that thread, which then runs every 20 µs until the program is idle again. A
-// call on a non-blocking socket never blocks, so the runtime does not need to know about it.
-//
-// Listen and Dialer are also where a test in virtual time replaces the network.
-//
-// RUNTIME_TUNING=false turns off both raw system calls and the adjustment of GOMAXPROCS (see settings.Runtime).
 package socket
 
 import (

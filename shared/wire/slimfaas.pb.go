@@ -11005,7 +11005,7 @@ func (x *EdgeHello) GetEventCalls() uint64 {
 	return 0
 }
 
-// EventShare gives a share of an event's calls to a helping edge, in two steps (ADR 20). The first message carries the
+// EventShare gives a share of an event's calls to a helping edge, in two steps. The first message carries the
 // share. After the helper has acknowledged it, a second one with only id and begin starts the calls. If that does not
 // arrive in time, the helper calls nothing. taker is the edge that received the event from its publisher.
 type EventShare struct {

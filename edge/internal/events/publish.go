@@ -1,12 +1,3 @@
-// Package events delivers published events. It calls every ready replica of every subscriber, retries
-// failures, and reports the result for each replica. Events are not stored, so a replica that is not ready at
-// that moment misses them. A draining replica counts as ready for as long as the scaler says so.
-//
-// Edges divide the calls of a large event among themselves (ADR 20). The edge that received the event is the
-// origin. It offers a share, which is a subset of the calls, to each of several other edges, the helpers. A
-// helper acknowledges the offer, waits for the origin's begin message, makes the calls, and reports their
-// results over the bus. The origin itself makes any call that no helper reports, and all retries: a helper that it
-// has given up on would otherwise go on retrying, and deliver the event after later ones.
 package events
 
 import (

@@ -3,6 +3,15 @@
 // The listeners follow the function table. A connection to an HTTP port is handed to the public listener's server. A
 // connection to a TCP port is admitted here and then forwarded by package call. When a port is closed, its established
 // TCP connections run to their end.
+//
+// A function's own port needs the same access rules, limits, cold starts and draining as its other addresses, and a
+// second implementation would drift apart from the first. So a connection to an HTTP port is tagged with its function,
+// and its requests are treated like those for a host name. A TCP connection is a sync call that becomes a stream as
+// soon as the replica accepts it. It waits, fails over, counts as activity and drains like a WebSocket, and the scaler
+// needs no rule for it.
+//
+// The price is that TCP connections share EDGE_MAX_UPGRADED with WebSockets, and that each needs two goroutines. A
+// connection cannot move to another replica or edge, so it ends when either stops. Ports have no TLS.
 package ports
 
 import (

@@ -5,6 +5,13 @@
 // A request is delivered at most once. It is retried, on the same or another replica, only if none of it was
 // written: the dial failed, or an idle connection turned out to be closed. The exceptions are an idempotent
 // request without a body (see exchange.prepareRetry), and a gRPC call that the replica has refused unprocessed.
+//
+// Servers that recycle their workers, such as gunicorn with --max-requests, need these retries. The price is that a GET
+// that crashes the function arrives twice. These alternatives were rejected:
+//
+//   - Buffering HTTP/1.1 bodies is unnecessary for a safe retry, because the edge reads a body only after connecting.
+//   - Going by TCP acknowledgements would miss a function that dies before its kernel has sent them.
+//   - A new connection for every POST costs more than the call itself.
 package proxy
 
 import (

@@ -103,7 +103,7 @@ func (f *Forwarder) attemptRequest(
 }
 
 // prepareRetry prepares to retry an idempotent request whose connection closed before any response byte (RFC
-// 9110 section 9.2.2, ADR 21), and reports whether a retry is possible. The request is retried once on a new
+// 9110 section 9.2.2), and reports whether a retry is possible. The request is retried once on a new
 // connection to the same replica, and then on other replicas if that one is shutting down.
 func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
 	if x.reusePolicy != upstream.ReuseNever && x.lease.Usable() {

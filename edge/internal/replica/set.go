@@ -8,6 +8,11 @@
 // The first replica of a woken function warms up, with a limit on its open calls. Later ones get a slow
 // start, in which their share of calls grows. A replica that fails is suspected and avoided for a while.
 // Concurrency slots, granted by the queue, enforce limits on sync calls across all edges.
+//
+// Calls are balanced by the number that each replica has open. Repeated 5xx responses only end a replica's advantage of
+// failing fast, so bad requests cannot remove it. A replica that neither accepts nor refuses a connection is considered
+// busy, because the kernel drops connections when a server's backlog is full. The price is that a host that has
+// disappeared looks busy until the function table changes. Async calls and events stay with their assigned replica.
 package replica
 
 import (

@@ -1,5 +1,10 @@
 // Package assets embeds and serves the dashboard's static files. They contain no information about the
 // installation, so they are served without authorization.
+//
+// The dashboard has no build step, and a budget of 70 KB compressed and 50 ms per browser task. Its plots are therefore
+// our own: each is an SVG path of up to 60 columns, with the ARIA role of a slider for keyboards and screen readers.
+// The price is that they have no zoom. uPlot is much larger, takes longer to load and draw, and would leave
+// accessibility and themes to us.
 package assets
 
 import (

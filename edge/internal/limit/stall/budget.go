@@ -1,10 +1,3 @@
-// Package stall bounds the memory of stalled HTTP/2 streams.
-//
-// HTTP/2 lets a peer send one flow-control window of data on each stream without waiting, and net/http buffers
-// that data until it is read. A stream is stalled while such data waits and nobody reads it: an upload during a
-// cold start, or a gRPC response whose caller is slower than the replica. Each stalled stream counts against the
-// edge's Budget with the memory that it holds. Other streams count as nothing. A Meter bounds the data that
-// arrives before its stream is known to be stalled, and admission the number of connections with such streams.
 package stall
 
 import (

@@ -1,28 +1,3 @@
-// Package eventloop serves sync calls to running functions on epoll loops, without a goroutine per connection.
-// The first loop accepts the listener's connections. The HTTP server also detaches a connection and passes it
-// here after a call that a loop could have served.
-//
-// A loop only does socket I/O. It shares all routing, access checks and header logic with the goroutine path
-// (the ordinary handler, with one goroutine per connection) through package httpapi, package call and
-// proxy.CallCodec. Anything unusual or blocking is handed off to a goroutine, up to the moment when the
-// response header is relayed. See ADR 46.
-//
-// An upload is a request that exceeds serve.MaxFastPathRequestBytes. It is admitted by its header, and its body is
-// streamed. The loop only peeks at the body, and removes from the caller's socket what the replica's socket has taken.
-// So it holds none of it, and net/http can take over at any byte.
-//
-// A connection returns to a loop at increasing intervals after two short stays. A request that the function already has
-// is not authorized again after a hand-off. A response that has begun stays in its loop, also during a shutdown. Its
-// chunks are decoded and framed again, so a replica's framing never reaches the caller, and what one read returns is
-// sent in one write.
-//
-// Both paths share one pool of idle connections, or the loop's idle connection would block a server that handles one
-// connection at a time. A busy loop shares its connections with another, because a single loop would leave a sixth of
-// two CPUs unused. That raises GOMAXPROCS, unless the variable is set, and Go then adapts to a changed CPU limit only
-// after the edge has next been idle.
-//
-// FuzzFastPathMatchesNetHTTP, FuzzLargeRequestsMatchNetHTTP, FuzzUploadsMatchNetHTTP and FuzzOneValueChanges compare
-// the loop with net/http for requests, and FuzzRelayMatchesNetHTTP and FuzzChunkDecoder for responses.
 package eventloop
 
 import (

@@ -3,6 +3,9 @@
 //
 // Each direction holds only a small buffer, which is the cheapest way to move short messages. Once a read fills that
 // buffer, the direction switches to bulk mode: splice(2) for TCP ports on Linux, and a large pooled buffer otherwise.
+//
+// A direction holds a pooled pipe only while bytes are moving. io.Copy would keep two pipes for each idle connection,
+// and would hide the traffic from SlimFaas/StreamIdleTimeout.
 package tcprelay
 
 import (

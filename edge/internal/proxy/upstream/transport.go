@@ -1,13 +1,3 @@
-// Package upstream owns the connections to functions. Sync calls, async calls and events all reach a replica
-// through a Transport, and each request with its response is an Exchange. Pool is the Transport for replicas
-// that listen on a network address.
-//
-// Pool has its own HTTP/1.1 client, in which the goroutine that serves the caller also does the upstream I/O.
-// http.Transport needs two more goroutines and a dozen channel operations, which is half the cost of a
-// proxied call (ADR 18). Only gRPC, which needs HTTP/2, uses net/http.
-//
-// For an hour after a server has closed a used connection as a request arrived, each request that is unsafe to repeat
-// gets a new connection.
 package upstream
 
 import (

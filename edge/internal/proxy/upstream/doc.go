@@ -1,0 +1,40 @@
+// Package upstream owns the connections to functions. Sync calls, async calls and events all reach a replica
+// through a Transport, and each request with its response is an Exchange. Pool is the Transport for replicas
+// that listen on a network address.
+//
+// Pool has its own HTTP/1.1 client, in which the goroutine that serves the caller also does the upstream I/O.
+// http.Transport needs two more goroutines and a dozen channel operations, which are a large part of the cost of a
+// proxied call. Only gRPC, which needs HTTP/2, uses net/http.
+//
+// For an hour after a server has closed a used connection as a request arrived, each request that is unsafe to repeat
+// gets a new connection.
+//
+// The standard httputil.ReverseProxy has the same cost, rewrites some paths, and has to guess whether a request was
+// sent. Here, http.ReadResponse parses all but the simplest responses. The price is that we maintain an HTTP/1.1
+// client, and undo a few changes that net/http makes to headers. Setting fewer read deadlines and visiting the poller
+// only once saves nothing.
+//
+// # Reusing connections
+//
+// Idle connections are kept for 1.5 s, which is shorter than servers keep theirs, and are checked before use. Without
+// that check, calls fail if their function closes the connection right after responding.
+//
+// The pool never takes back a connection that has carried NTLM or Negotiate credentials, because these log in the
+// connection. The check is where the request is encoded, so it covers every kind of call. A sync call binds such a
+// connection to its caller's instead, since closing it at once would break the handshake. That caller then stays out of
+// the event loop.
+//
+// Nor does the pool take back a connection whose request body may be unread (see [BodyExchange]), because a completed
+// write does not show that the server has read it. Closing all of these normally would use up the local ports at 470 a
+// second, and some servers log every reset. So after a burst of 1,000, only those beyond 100 a second are reset.
+//
+// # gRPC
+//
+// gRPC connections have a pool of our own, because http.Transport hides why a call failed and repeats some calls that
+// may have run. A connection carries the calls of one client connection at a time, since one unread request can use up
+// the window that the replica grants to the whole connection.
+//
+// A call's body is read only after the replica's SETTINGS frame has arrived. That first read ends the default timeouts,
+// so a gRPC content type lifts no limit for a function that does not speak HTTP/2. A GOAWAY is recognized by the text
+// of Go's error, which a test checks.
+package upstream
