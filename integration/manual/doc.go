@@ -16,4 +16,9 @@
 //
 // Each page gets one shell, with a network and a process namespace of its own, so the default ports are free.
 // The shell starts in the directory /home/you/shop.
+//
+// Commands and their output go out of date whenever a flag or a message changes, and a test with its own copy of them
+// would not check what readers see. So the test reads the pages themselves. The price is that rewording a message can
+// require editing a page, that each guide must be self-contained and use short timeouts, and that the test needs Linux.
+// It does not cover Docker and Kubernetes commands.
 package manual

@@ -1,14 +1,3 @@
-// Package supervisor runs a local stack: the components of SlimFaas and the user's functions, jobs and
-// processes, all on one machine. The components are the edge (the proxy), the queue (which stores async
-// calls) and the scaler (which decides on replica counts). The supervisor locks the state directory, kills
-// what an earlier run left behind, starts and restarts every process, and stops them in order. It also serves
-// the agent API, through which the scalers start replicas and job runs.
-//
-// A stack either runs one manifest, or accepts clients. A client is a `slimfaas up` command that adds a
-// project directory to the stack for as long as it stays connected.
-//
-// This package only connects the others: components runs the three programs, replicas the functions, jobs the job runs
-// and helpers the processes. projects serves the clients, and shutdown stops everything in order.
 package supervisor
 
 import (

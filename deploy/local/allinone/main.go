@@ -1,11 +1,19 @@
 // Command allinone is the entry point of the slimfaas image, which runs the whole system in one container.
 //
-// It runs one queue node (which stores async calls), one edge (the proxy), one scaler (which decides how many
-// replicas run), and docker-driver, which holds the Docker socket (ADR 36).
+// It runs one queue node (which stores async calls), one edge (the proxy), one scaler (which decides how many replicas
+// run), and docker-driver, which holds the Docker socket.
 //
 // It starts as root, prepares the data directory, and replaces itself with `scaler docker-driver`. That
 // remains the container's first process, and the only one that runs as root. docker-driver then starts this
 // program again as user 65532, and this second instance supervises everything else.
+//
+// People want a single `docker run`, but the edge must not have access to the Docker socket, and a supervisor as the
+// first process would be a second one that runs as root. On `docker stop` the supervisor exits first, so that the agent
+// removes the clones. /bin/wget is a link to this program, which allows health checks without a shell.
+//
+// The price is that a crash of the agent stops the container, and that calls are stored on only one disk. A single
+// executable with links would make the image smaller, but each process would initialize the packages of all programs,
+// which costs it memory.
 package main
 
 import (

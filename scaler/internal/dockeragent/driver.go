@@ -1,19 +1,3 @@
-// Package dockeragent implements the Docker agent, the server behind `scaler docker-driver`. It runs
-// functions and jobs in containers, and is the only part of SlimFaas that talks to the engine (Docker or
-// Podman). Scalers use it through the same API as the local supervisor, bin/local (ADR 33).
-//
-// A function's originals are the containers that its user created. The agent starts and stops them, but never
-// creates or removes them. The first original is the primary, whose labels configure the function. For more
-// replicas, the agent creates clones of the primary.
-//
-// Package plan decides what to do with a function's containers, and package compose which of them are left to a
-// deployment. This package observes the engine, executes the decisions and publishes the result.
-//
-// A starting agent treats every running container as wanted. It stores only what the engine does not show; see
-// savedState.
-//
-// A function on a private network is never stopped if it publishes a port, if a running service that is not a
-// function depends on it, or if neither a dependent function nor its wake group could wake it.
 package dockeragent
 
 import (

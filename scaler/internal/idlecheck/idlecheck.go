@@ -1,7 +1,3 @@
-// Package idlecheck runs the check of SlimFaas/IdleCheck against one replica. Package decide has the rules for
-// what a result means.
-//
-// A partial, compressed or oversized response fails the check.
 package idlecheck
 
 import (

@@ -3,6 +3,13 @@
 //
 // It runs only on the leading scaler, independently of the reconcile loop, and keeps its samples in memory.
 // For each trigger it gives package decide a reading: a value, or the reason why there is none.
+//
+// Users copy queries from their dashboards, and expect the values that Prometheus gives. Three rewrites preserve the
+// results of SlimFaas for .NET: a range includes its start time, the operands of + - * / are summed first, and a result
+// with several series is summed.
+//
+// The price of the engine is a larger scaler. An implementation of our own would need 70 functions, and metricsql is a
+// different dialect. Querying a Prometheus server would force users to run one, and its outages would become ours.
 package triggers
 
 import (

@@ -1,5 +1,5 @@
 // Package agentclient is the orchestrator driver for the local stack and for Docker. It is an HTTP client of
-// an agent: the process that starts and stops replicas as a kubelet would (ADR 6). The agent is either the
+// an agent: the process that starts and stops replicas as a kubelet would. The agent is either the
 // local supervisor (bin/local) or the Docker agent (package dockeragent), and listens on a Unix socket.
 package agentclient
 

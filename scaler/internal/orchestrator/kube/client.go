@@ -25,7 +25,7 @@ import (
 )
 
 // The scheme registers only the API groups used here. client-go's clientset includes every group, which would
-// quadruple the number of packages to compile and account for half of the binary's size (ADR 23).
+// quadruple the number of packages to compile and account for half of the binary's size.
 var (
 	scheme         = newScheme()
 	codecs         = serializer.NewCodecFactory(scheme)

@@ -12,8 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// This file writes Kubernetes Events directly, because client-go's recorder would link in 44 more packages
-// (ADR 23).
+// This file writes Kubernetes Events directly, because client-go's recorder would link in 44 more packages.
 
 // Reasons of the Events that the scaler records on workloads (Deployments and StatefulSets).
 const (

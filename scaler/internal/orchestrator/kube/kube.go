@@ -1,9 +1,3 @@
-// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods,
-// Services and autoscalers, and modifies workloads only through the scale subresource (ADR 23). Given the
-// permissions, it also records Events, runs jobs, and writes the EndpointSlices of Services that name a function.
-//
-// A watchSession is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
-// clusterCache, the in-memory state from which orchestrator.Workload values are derived.
 package kube
 
 import (

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// These settings follow client-go's leader election (ADR 23). Another scaler takes over at most leaseDuration
+// These settings follow client-go's leader election. Another scaler takes over at most leaseDuration
 // + 1.2 × retryPeriod after the leader's last renewal.
 const (
 	leaseName     = "slimfaas-scaler"

@@ -21,7 +21,7 @@ import (
 const podTemplateHashLabel = "pod-template-hash"
 
 // podOwner returns the StatefulSet or Deployment that a pod belongs to. A ReplicaSet is named exactly
-// <deployment>-<hash>, so the Deployment is found without watching ReplicaSets (ADR 23).
+// <deployment>-<hash>, so the Deployment is found without watching ReplicaSets.
 func podOwner(pod *corev1.Pod) (workloadRef, bool) {
 	controller := metav1.GetControllerOfNoCopy(pod)
 	if controller == nil {

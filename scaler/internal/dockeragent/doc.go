@@ -1,0 +1,32 @@
+// Package dockeragent implements the Docker agent, the server behind `scaler docker-driver`. It runs functions and jobs
+// in containers, and is the only part of SlimFaas that talks to the engine (Docker or Podman). Scalers use it through
+// the same API as the local supervisor, bin/local.
+//
+// A function's originals are the containers that its user created. The agent starts and stops them, but never
+// creates or removes them. The first original is the primary, whose labels configure the function. For more
+// replicas, the agent creates clones of the primary.
+//
+// Package plan decides what to do with a function's containers, and package compose which of them are left to a
+// deployment. This package observes the engine, executes the decisions and publishes the result.
+//
+// A starting agent treats every running container as wanted. It stores only what the engine does not show; see
+// savedState.
+//
+// A function on a private network is never stopped if it publishes a port, if a running service that is not a
+// function depends on it, or if neither a dependent function nor its wake group could wake it.
+//
+// # Why an agent
+//
+// Docker stores no desired state, so two scalers could not tell a user's `docker stop` from each other's. Access to the
+// Docker socket is also equivalent to root, and the agent's API refers only to functions and jobs. The price is that
+// cold starts wait while the agent restarts.
+//
+// The agent infers from the engine's events whether it, the user or the container itself caused a stop. If an event is
+// lost, it can confuse a stop with a crash. A stop by the user is final, because the container's files may be in the
+// middle of a restore. That is not stored: a host that shuts down stops its containers in the same way, and its sites
+// must wake afterwards.
+//
+// The agent and the edges probe containers themselves, because the engine's first health check comes late. The agent
+// also decides who has a host name or port, because only it knows which projects are absent. The engine does not say
+// whether Compose is still deploying, so a new container waits ten seconds even if it is not.
+package dockeragent

@@ -1,0 +1,34 @@
+// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods, Services
+// and autoscalers, and modifies workloads only through the scale subresource. Given the permissions, it also records
+// Events, runs jobs, and writes the EndpointSlices of Services that name a function.
+//
+// A watchSession is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
+// clusterCache, the in-memory state from which orchestrator.Workload values are derived.
+//
+// # Use of client-go
+//
+// The scaler must see changes within milliseconds, and must notice when its view is stale. A refused watch therefore
+// causes a full relist, because the age of the view would be unknown. Every change of a replica count is conditional on
+// the version that the scaler has seen. Choosing which pod to remove is optional, because the permission to patch pods
+// would also allow changing images.
+//
+// The driver uses client-go's REST client directly, because the clientset links several times as many packages. For the
+// same reason, it writes Events without client-go's recorder, with a token bucket per workload and reason.
+//
+// Leader election uses a Lease with client-go's timings. The code is ours to maintain, because client-go releases the
+// Lease before the leader's work has stopped.
+//
+// # Protecting workloads
+//
+// Scaling a workload to zero must not delete its volumes, or leave it at zero after it stops being a function. SlimFaas
+// should need no permission to edit workloads for this.
+//
+// The driver changes replica counts in only one place, which refuses to scale down a StatefulSet with "whenScaled:
+// Delete". The patch carries the resourceVersion of the object that was checked, so neither a scaling decision nor a
+// race can bypass the check.
+//
+// The leader lists the workloads that it scaled to 0 in a ConfigMap, with their UID and generation. If one has changed
+// two or more times unobserved, the user may have set the zero, so the scaler leaves it alone. An annotation on the
+// workload would need the permission to patch Deployments. Owning spec.replicas in managedFields would make a user's
+// server-side apply conflict while the function sleeps.
+package kube
