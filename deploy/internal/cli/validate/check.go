@@ -1,6 +1,16 @@
 // Package validate checks Kubernetes objects, Compose files and Helm values before they are deployed. It
 // reports the problems with their SlimFaas annotations that `slimfaas explain` would show at run time. The
 // annotations declare a workload to be a function (a service that SlimFaas scales) or a job.
+//
+// # Compose files
+//
+// The check must see the labels that Compose gives a container, and name the line of each problem. Compose's library,
+// compose-go, loads the services and replaces the variables in their labels. It returns no lines, so each value gets
+// the line of the same key in the file. A file that the library cannot load is checked as written, with a warning.
+//
+// The price is a second YAML parser in the command, and that a problem in an extended or included file is reported at a
+// line of the file that was given. Loading a whole project, as Compose does, would refuse override files, and files
+// whose required variables are set only on the server.
 package validate
 
 import (
