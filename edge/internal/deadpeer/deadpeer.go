@@ -7,9 +7,9 @@
 // caller or reaching a replica, and costs nothing per connection or request. To its owner, an aborted connection
 // looks as if the peer had reset it.
 //
-// The sweep reads TCP_INFO. Without it, a connection to a dead peer would keep its function awake while the kernel
-// tries. The price is that before Linux 6.15, the probes of a full window are up to 120 s apart, so one lost probe ends
-// a live peer that has read nothing for minutes.
+// The sweep reads TCP_INFO, and keeps a dead peer from holding its function awake for those 15 minutes. The price is
+// that before Linux 6.15, the probes of a full window are up to 120 s apart, so one lost probe ends a live peer that
+// has read nothing for minutes.
 //
 // Write timeouts cannot do this job: a blocked write continues only once a third of the socket's buffer is free, so a
 // slow but steady reader looks stalled. When a write timeout expires, the edge therefore extends it if the caller has

@@ -11,8 +11,8 @@
 //
 // # Delivering a call
 //
-//  1. Each queued call takes 24 bytes in one of its function's heaps. Calls that are due are ordered by acceptance, and
-//     delayed calls by the time at which they become due.
+//  1. A function's due calls take 24 bytes each, and are ordered by acceptance. Its delayed calls are ordered by the
+//     time at which they become due.
 //  2. The assigner first proposes the ends of attempts and sessions, and then new grants, taking the functions in turn.
 //     A grant needs a complete function table, a concurrency slot, a ready replica and an edge with spare capacity. The
 //     least busy replica and edge are chosen.

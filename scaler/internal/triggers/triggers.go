@@ -6,7 +6,7 @@
 //
 // Users copy queries from their dashboards, and expect the values that Prometheus gives. Three rewrites preserve the
 // results of SlimFaas for .NET: a range includes its start time, the operands of + - * / are summed first, and a result
-// with several series is summed.
+// with several series is reduced to one number (see compileQuery).
 //
 // The price of the engine is a larger scaler. An implementation of our own would need 70 functions, and metricsql is a
 // different dialect. Querying a Prometheus server would force users to run one, and its outages would become ours.

@@ -6,9 +6,6 @@
 // http.Transport needs two more goroutines and a dozen channel operations, which are a large part of the cost of a
 // proxied call. Only gRPC, which needs HTTP/2, uses net/http.
 //
-// For an hour after a server has closed a used connection as a request arrived, each request that is unsafe to repeat
-// gets a new connection.
-//
 // The standard httputil.ReverseProxy has the same cost, rewrites some paths, and has to guess whether a request was
 // sent. Here, http.ReadResponse parses all but the simplest responses. The price is that we maintain an HTTP/1.1
 // client, and undo a few changes that net/http makes to headers. Setting fewer read deadlines and visiting the poller
@@ -17,7 +14,8 @@
 // # Reusing connections
 //
 // Idle connections are kept for 1.5 s, which is shorter than servers keep theirs, and are checked before use. Without
-// that check, calls fail if their function closes the connection right after responding.
+// that check, calls fail if their function closes the connection right after responding. For an hour after a server has
+// closed a used connection as a request arrived, each request that is unsafe to repeat gets a new connection.
 //
 // The pool never takes back a connection that has carried NTLM or Negotiate credentials, because these log in the
 // connection. The check is where the request is encoded, so it covers every kind of call. A sync call binds such a

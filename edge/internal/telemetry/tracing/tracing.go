@@ -3,9 +3,9 @@
 // context then reaches the function unchanged.
 //
 // A trace shows where a call spent its time, including cold starts and retries, with the spans "call <function>",
-// "wake", "start", "probe" and "try <function>". The trace context is part of a stored request, so it survives retries
-// and leader changes. All deliveries of an event share one span, to avoid creating thousands. Without an endpoint,
-// tracing costs nothing.
+// "wake", "start", "probe" and "try <function>", and "wait" for a wait that fails. The trace context is part of a
+// stored request, so it survives retries and leader changes. All deliveries of an event share one span, to avoid
+// creating thousands. Without an endpoint, tracing costs nothing.
 //
 // The edge creates all spans with the OpenTelemetry SDK, so that we do not have to maintain sampling, batching and
 // export retries. Only OTLP over HTTP is supported, because every collector accepts it, and configuring gRPC produces a
