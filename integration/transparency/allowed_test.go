@@ -170,7 +170,7 @@ var allowances = []allowance{
 		protection: "waiting page", outcomes: `503 complete`,
 	},
 	{
-		difference: "A WebSocket or event stream is closed [before its replica stops](draining.md#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
+		difference: "A WebSocket or event stream is closed [before its replica stops](../guides/stopping.md#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
 		reason:     "It would never end by itself, and its client reconnects.",
 		protection: "standing connection", outcomes: `101 cut|200 ended early`,
 	},
