@@ -34,7 +34,7 @@ sections:
         description: The port to which SlimFaas sends calls. Set it if the application has several ports.
 
   - title: Sleeping and waking
-    intro: See [Idle timeout and schedules](../guides/idle-timeout.md).
+    intro: See [Scale to zero](../concepts/scale-to-zero.md).
     entries:
       - name: SlimFaas/IdleTimeout
         type: duration
