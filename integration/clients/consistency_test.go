@@ -99,7 +99,7 @@ var unusualRequests = []struct{ target, fields, body string }{
 }
 
 // testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
-// request is sent as a sync call, an async call or an event. The fields listed in docs/reference/forwarding.md are
+// request is sent as a sync call, an async call or an event. The fields listed in docs/guides/sync-calls.md are
 // exempt.
 func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 	ignoredHeaders := documentedDifferences(t)
@@ -143,16 +143,16 @@ func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 }
 
 // documentedDifferences returns the canonical names of the header fields that, according to
-// docs/reference/forwarding.md, differ between call types.
+// docs/guides/sync-calls.md, differ between call types.
 func documentedDifferences(t *testing.T) map[string]bool {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/forwarding.md")
+	page, err := os.ReadFile("../../docs/guides/sync-calls.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, afterHeading, ok := strings.Cut(string(page), "| Header | Sync call | Async call | Event |\n")
 	if !ok {
-		t.Fatal("docs/reference/forwarding.md has no table of the fields that differ")
+		t.Fatal("docs/guides/sync-calls.md has no table of the fields that differ")
 	}
 	table, _, _ := strings.Cut(afterHeading, "\n\n")
 	names := map[string]bool{}

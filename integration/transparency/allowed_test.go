@@ -170,7 +170,7 @@ var allowances = []allowance{
 		protection: "waiting page", outcomes: `503 complete`,
 	},
 	{
-		difference: "A WebSocket or event stream is closed [before its replica stops](../guides/stopping.md#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
+		difference: "A WebSocket or event stream is closed [before its replica stops](stopping.md#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
 		reason:     "It would never end by itself, and its client reconnects.",
 		protection: "standing connection", outcomes: `101 cut|200 ended early`,
 	},
@@ -185,7 +185,7 @@ var allowances = []allowance{
 		protection: "edge stop", outcomes: `101 cut`,
 	},
 	{
-		difference: "On Linux, an exchange is cut if the caller's or the replica's host acknowledges nothing for some minutes.",
+		difference: "On Linux, an exchange is cut if the caller's or the replica's host acknowledges nothing for 150 seconds.",
 		reason:     "A host that has vanished would keep the function awake.",
 		protection: "dead peer", outcomes: `(200|101) cut`,
 	},
@@ -200,7 +200,7 @@ var allowances = []allowance{
 		protection: "capacity", outcomes: `(200|101) complete, 503 complete`,
 	},
 	{
-		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](limits.md#stalled-http2-streams).",
+		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](../reference/limits.md#stalled-http2-streams).",
 		reason:     "An upload holds up to 512 KiB of the edge's memory, and a gRPC response 192 KiB.",
 		protection: "stalled streams", outcomes: `\w+ cut, OK complete|OK complete, \w+ cut`,
 	},
@@ -254,7 +254,7 @@ func matches(pattern, text string) bool {
 var compiledPatterns sync.Map
 
 func TestManualListsAllowedDifferences(t *testing.T) {
-	const page = "../../docs/reference/forwarding.md"
+	const page = "../../docs/guides/sync-calls.md"
 	const marker = "<!-- The rest of this page is generated from integration/transparency/allowed_test.go. -->\n"
 	text, err := os.ReadFile(page)
 	harness.Must(t, err)

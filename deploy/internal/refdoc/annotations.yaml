@@ -236,7 +236,7 @@ sections:
         dotnet: true
         description: Timeouts and retries of sync calls (`DefaultSync`), async calls (`DefaultAsync`) and events (`DefaultPublish`).
         fields:
-          - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](forwarding.md#grpc) only if it is set."}
+          - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](../guides/sync-calls.md#use-grpc) only if it is set."}
           - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
           - {name: "Default{Async,Publish}.HttpTimeout", type: duration, default: "120", description: "The timeout of one attempt. For an async call, this includes the wait for a callback."}
           - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
