@@ -1,4 +1,4 @@
-# A Helm 4 plugin that patches a chart's output with Kustomize (docs/guides/third-party-charts.md).
+# A Helm 4 plugin that patches a chart's output with Kustomize (docs/guides/kubernetes-applications.md).
 apiVersion: v1
 type: postrenderer/v1
 name: slimfaas-patch

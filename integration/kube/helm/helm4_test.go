@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-const thirdPartyPage = "docs/guides/third-party-charts.md"
+const thirdPartyPage = "docs/guides/kubernetes-applications.md"
 
 // newHelm4Operator returns an operator that uses the helm on the PATH. It skips the test unless that is Helm 4.
 func newHelm4Operator(t *testing.T) *operator {

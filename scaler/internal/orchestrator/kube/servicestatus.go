@@ -118,7 +118,7 @@ func (d *Driver) ServicesWithSelector() (list []orchestrator.ServiceStatus) {
 			list = append(list, orchestrator.ServiceStatus{
 				Name:    s.namespace + "/" + s.name,
 				Problem: selectorProblem + ", so it is not routed and the idle timeout of " + s.target.name + " does not apply",
-				Remedy:  "Remove one of them. If a Helm chart sets the selector, see docs/guides/third-party-charts.md.",
+				Remedy:  "Remove one of them. If a chart sets the selector, see docs/guides/kubernetes-applications.md.",
 			})
 		}
 	}
