@@ -45,7 +45,7 @@ func TestMultiNodeDeadNode(t *testing.T) {
 	d := &deadNodeTest{operator: newOperator(t)}
 	for _, node := range []string{"node2", "node3"} {
 		// Otherwise a connection that reuses the source port of a failed one follows it to the dead node.
-		d.runOnNode(node, d.findBlock("docs/reference/kubernetes.md", "nf_conntrack_tcp_timeout_syn_sent"))
+		d.runOnNode(node, d.findBlock(servicesPage, "nf_conntrack_tcp_timeout_syn_sent"))
 	}
 	traefikURL := d.installTraefik(onControlPlane)
 	d.installProduction(fmt.Sprintf(
