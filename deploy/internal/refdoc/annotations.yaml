@@ -11,7 +11,7 @@ intro: |
   | `slimfaas up` | `annotations` of the function in the [manifest](manifest.md) |
 
   An invalid value affects only its own function, which is then shown as `Broken`. An unknown annotation causes a warning
-  that names the closest match, and a [mistyped access annotation](../operations/security.md#mistyped-annotations) closes
+  that names the closest match, and a [mistyped access annotation](../concepts/access-control.md#mistyped-annotations) closes
   the function. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
 undocumented:
   SlimFaas/ExcludeDeploymentsFromVisibilityPrivate: only recognized in order to name its replacement

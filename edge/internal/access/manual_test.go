@@ -25,7 +25,7 @@ var manualRows = []struct{ title, request string }{
 	{"Start a private job", "POST /job/private"},
 	{"List, read and cancel a private job's runs", "GET /job/private"},
 	{"Use the [data store](../guides/data.md)", "GET /data/sets/a"},
-	{"Read [streams](#streams)", "GET /data/streams/public"},
+	{"Read [streams](../guides/streams.md#make-a-stream-private)", "GET /data/streams/public"},
 	{"Change streams", "DELETE /data/streams/public"},
 	{"Connect as a [worker](../guides/workers.md)", "GET /ws"},
 	{"Scale, restart, pause, explain, read logs, list calls and manage dead letters", "GET /explain/shop"},
