@@ -98,7 +98,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	if ca.NotAfter().Before(now.Add(2 * keys.CertificateValidity)) {
-		return fmt.Errorf("the CA in %s expires at %s: replace it as described in docs/reference/security.md",
+		return fmt.Errorf("the CA in %s expires at %s: replace it as described in docs/operations/security.md",
 			CASecret, ca.NotAfter().Format(time.RFC3339))
 	}
 	oldTLSData, version, _, err := store.Secret(ctx, TLSSecret)
