@@ -153,7 +153,8 @@ func (p *peerCoordinator) compareHistories(name string, peerStatus admission.Sta
 		p.node.fail(err)
 	case differ && isNew:
 		p.node.log.Error("this node and a member have different histories and ignore each other: start all nodes, and "+
-			"rejoin only those that stay without a leader while others have one (docs/reference/queue.md)", "peer", name)
+			"rejoin only those that stay without a leader while others have one (docs/operations/queue-recovery.md)",
+			"peer", name)
 	case !differ && peerStatus.LeadsRecipient && peerStatus.ClusterID == ownStatus.ClusterID:
 		p.node.history.backfill(peerStatus.History)
 	}

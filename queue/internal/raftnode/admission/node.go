@@ -382,7 +382,7 @@ func RejoinAdvice(cluster string) string {
 // joinAdvice returns the instructions for a node that the cluster does not know.
 func joinAdvice(name string) string {
 	return "The cluster has no member " + name + ": to add this node under a new name, start it with QUEUE_JOIN=true " +
-		"and an empty data directory, and run `queue add` on a member (docs/reference/queue.md)"
+		"and an empty data directory, and run `queue add` on a member (docs/operations/queue.md)"
 }
 
 // Reasons for rejecting a Raft message.
