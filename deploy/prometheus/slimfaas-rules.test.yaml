@@ -368,7 +368,7 @@ tests:
             exp_annotations:
               summary: "The queue refuses requests with 429, because of mail"
               description: "A limit on unfinished calls, bytes or idempotency keys is reached. To see which, and the remedy, run: slimfaas doctor"
-              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/reference/limits.md
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/async-calls.md#limits
       - {alertname: SlimFaasQueueFull, eval_time: 1m, exp_alerts: []}
 
   - name: a link of the bus is down in shop, a node in bank, the only node in blog, and an edge's link in wiki

@@ -94,7 +94,7 @@ groups:
         annotations:
           summary: "The queue refuses requests with 429{{ with $labels.function }}, because of {{ . }}{{ end }}"
           description: "A limit on unfinished calls, bytes or idempotency keys is reached. To see which, and the remedy, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
-          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/reference/limits.md
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/async-calls.md#limits
 
       - alert: SlimFaasCallsWait
         expr: slimfaas_async_oldest_due_seconds > 300

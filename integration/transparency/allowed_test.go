@@ -200,7 +200,7 @@ var allowances = []allowance{
 		protection: "capacity", outcomes: `(200|101) complete, 503 complete`,
 	},
 	{
-		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](../reference/limits.md#stalled-http2-streams).",
+		difference: "HTTP/2 streams whose data waits to be read get 503 or are reset beyond [`EDGE_MAX_STALLED_BYTES`](#stalled-http2-streams).",
 		reason:     "An upload holds up to 512 KiB of the edge's memory, and a gRPC response 192 KiB.",
 		protection: "stalled streams", outcomes: `\w+ cut, OK complete|OK complete, \w+ cut`,
 	},
