@@ -55,7 +55,7 @@ func arrangeSettings(page string) string {
 		for i, t := range topics {
 			if rows[i] != "" {
 				sections = append(sections, "### "+t.title+
-					"\n\n| Name | Type | Default | Description | .NET name |\n|---|---|---|---|---|\n"+rows[i])
+					"\n\n| Name | Type | Default | Description | Also read from |\n|---|---|---|---|---|\n"+rows[i])
 			}
 		}
 		return strings.Join(sections, "\n")

@@ -4,7 +4,7 @@ import "testing"
 
 func TestArrangeSettingsKeepsEveryRow(t *testing.T) {
 	const (
-		header  = "\n\n| Name | Type | Default | Description | .NET name |\n|---|---|---|---|---|\n"
+		header  = "\n\n| Name | Type | Default | Description | Also read from |\n|---|---|---|---|---|\n"
 		unknown = "| `QUEUE_NEW` | number | `1024` | A \\| B. | `Old__Name` |\n"
 	)
 	got := arrangeSettings("## queue\n\n| name | type | default | meaning | also read |\n|---|---|---|---|---|\n" +

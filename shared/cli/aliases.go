@@ -92,9 +92,9 @@ func (cs commandSet) callsNoun() *cobra.Command {
 	list := hideFlags(cs.rename(cs.callsCommand(), "ls [FUNCTION]", "List pending async calls", "calls ls api"),
 		"cancel", "retry")
 	remove := hideFlags(cs.rename(cs.callsCommand(), "rm (ID | FUNCTION --all)",
-		"Cancel an async call, or all calls of a function that have not started",
+		"Cancel an async call, or all calls of a function that are not running",
 		"calls rm ID\ncalls rm api --all"), "cancel", "retry", "wait", "state", "limit")
-	all := remove.Flags().Bool("all", false, "cancel all calls of the function that have not started")
+	all := remove.Flags().Bool("all", false, "cancel all calls of the function that are not running")
 	runCalls := remove.RunE
 	remove.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 || (*all == callIDPattern.MatchString(args[0]) && !isShortID(args[0])) {

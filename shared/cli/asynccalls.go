@@ -163,7 +163,7 @@ For --state, queued includes blocked calls, waiting is retrying or delayed, and 
 			"calls --state finished     # calls that have recently succeeded or been cancelled",
 			"calls api --retry          # after a fix, retry the waiting calls now",
 			"calls ID --wait            # wait for the result of one call",
-			"calls api --cancel         # cancel the calls that have not started"),
+			"calls api --cancel         # cancel the calls that are not running"),
 		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeFunctionNames,
 	}

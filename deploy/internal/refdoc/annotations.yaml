@@ -10,7 +10,8 @@ intro: |
   | Docker Compose | `labels` of the service |
   | `slimfaas up` | `annotations` of the function in the [manifest](manifest.md) |
 
-  An invalid value affects only its own function, which is then shown as `Broken`. An unknown annotation causes a warning
+  An invalid value affects only its own function, which is then shown as `Broken`. A misspelled visibility or trust level
+  instead causes a warning, and counts as `Private` or `Untrusted`. An unknown annotation causes a warning
   that names the closest match, and a [mistyped access annotation](../concepts/access-control.md#mistyped-annotations) closes
   the function. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
 undocumented:
@@ -256,7 +257,9 @@ sections:
         default: "10"
         example: "1"
         dotnet: true
-        description: The maximum number of async calls that run at once on one replica.
+        description: >-
+          The maximum number of async calls that run at once on one replica. For up to 2 seconds after a cold start, it also
+          limits the sync calls that each edge sends to the first replica.
       - name: SlimFaas/NumberParallelRequestSync
         type: integer
         default: "0"
@@ -367,8 +370,8 @@ sections:
         type: list of path prefixes
         example: /hooks,/notify=200
         description: >-
-          Turns requests for these paths into async calls if they arrive under a name from `SlimFaas/Host`. GET, HEAD and OPTIONS
-          remain sync calls. The caller gets 202, or the status after `=`. Case is ignored.
+          Turns requests for these paths into async calls if they arrive under a name from `SlimFaas/Host`, or on an HTTP port
+          of the function. GET, HEAD and OPTIONS remain sync calls. The caller gets 202, or the status after `=`. Case is ignored.
       - name: SlimFaas/AsyncExcept
         type: list
         example: /hooks/check,?validationToken,header:aeg-event-type=SubscriptionValidation
@@ -533,7 +536,7 @@ sections:
         description: >-
           With `external`, SlimFaas only routes and queues calls, and never sets the replica count. Use it
           [with KEDA](../guides/autoscaling.md#keda). Beside a plain HorizontalPodAutoscaler, nothing then wakes the function.
-          Older scalers ignore this value. With `slimfaas`, SlimFaas scales to and from zero even if KEDA, or an HPA with
+          With `slimfaas`, SlimFaas scales to and from zero even if KEDA, or an HPA with
           `minReplicas: 0`, does so too, and each can stop pods that the other needs.
       - name: SlimFaas/AllowVolumeDeletion
         type: boolean

@@ -285,7 +285,7 @@ sections:
         description: Where queued calls, data and logs are stored.
       - name: state.directory
         type: path
-        unset: "`.slimfaas/NAME`, by the name of the stack"
+        unset: "`~/.local/state/slimfaas/DIRECTORY-HASH` under `slimfaas up`, and `.slimfaas/NAME` under `slimfaas local up`"
         description: The data directory, relative to the manifest.
       - name: state.mode
         values: ["persistent", "ephemeral"]

@@ -17,6 +17,9 @@ Each program serves these metrics in the Prometheus format at ` + "`/metrics`" +
 alerts and a Grafana dashboard. Prometheus renames the label ` + "`job`" + ` to ` + "`exported_job`" + `, unless you set
 ` + "`honor_labels`" + `. Each queue node reports the whole queue, so combine a function's queue metrics with
 ` + "`max`, not `sum`" + `.
+
+An edge's gauges of a function's calls, such as ` + "`slimfaas_edge_in_flight`" + `, disappear 5 minutes after its last
+call, so add ` + "`or on() vector(0)`" + ` to queries.
 `
 
 var programs = []string{"edge", "queue", "scaler"}

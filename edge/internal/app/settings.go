@@ -76,7 +76,7 @@ type Access struct {
 	MaxKeylessDelay time.Duration `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay allowed for external callers without an API key, when EDGE_API_KEYS_FILE is set. 0 applies the general limit of 30 days."`
 	CorsAllowOrigin string        `env:"CORS_ALLOW_ORIGIN" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins allowed to make cross-origin (CORS) requests: *, none or a comma-separated list. If empty, only pages on localhost are allowed, and none on public data, functions' ports and routed Services."`
 	CorsByDefault   bool          `env:"CORS_BY_DEFAULT" envDefault:"true" doc:"Allow pages on localhost where neither EDGE_CORS_ALLOW_ORIGIN nor a function's SlimFaas/CorsAllowOrigin is set. With false, applications handle CORS themselves, as they do without SlimFaas."`
-	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/operations/security.md). Always on under slimfaas up."`
+	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/guides/routing.md). Always on under slimfaas up."`
 
 	RejectUnknownHosts bool `env:"REJECT_UNKNOWN_HOSTS" envDefault:"false" doc:"Respond with 404 on the public listener to every host name with a dot that is neither in a function's SlimFaas/Host nor in EDGE_OWN_HOSTS. IP addresses, single-label names such as slimfaas, and Service names that end in .svc or .local keep working."`
 }
@@ -215,7 +215,7 @@ func parseVisibility(text string) (isPublic, isValid bool) {
 type Drain struct {
 	// Delay is how long the edge keeps accepting requests after it starts to fail its readiness check.
 	Delay    time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"On shutdown, how long to keep accepting requests after /ready starts failing, so that load balancers can react. Meanwhile, HTTP/1.1 responses have Connection: close. Use 5s on Kubernetes or behind HAProxy, and 30s behind a cloud load balancer."`
-	Timeout  time.Duration `env:"DRAIN" envDefault:"30s" doc:"On shutdown, how long to wait for in-flight requests, and then again for async deliveries. Whatever is still running is aborted."`
+	Timeout  time.Duration `env:"DRAIN" envDefault:"30s" doc:"On shutdown, how long to wait for in-flight requests, and then again for async deliveries. Whatever is still running is aborted. The default applies to an edge that you start by hand. It is 8s on a laptop, 6s in the all-in-one container, 15s in docker-compose.yaml and 125s on Kubernetes."`
 	IsShared bool          `env:"DRAIN_SHARED" envDefault:"false" doc:"Give async deliveries only the part of EDGE_DRAIN that requests have left. The all-in-one container does so, with 6s, unless you set EDGE_DRAIN."`
 	OnSignal bool          `env:"DRAIN_ON_SIGUSR1" envDefault:"false" doc:"Let SIGUSR1 shut down all but the TCP ports, which stay open until SIGTERM. The local stack sets it."`
 }

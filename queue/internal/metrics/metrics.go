@@ -114,10 +114,11 @@ var (
 	callsDeadLettered = newFunctionDesc("slimfaas_async_dead_total",
 		"Async calls that failed permanently and became dead letters.")
 	callsCancelled = newFunctionDesc("slimfaas_async_cancelled_total", "Async calls that were cancelled.")
-	callsQueued    = newFunctionDesc("slimfaas_async_queued", "Async calls waiting for their first attempt.")
-	callsRunning   = newFunctionDesc("slimfaas_async_running",
+	callsQueued    = newFunctionDesc("slimfaas_async_queued",
+		"Async calls waiting for their first attempt, except delayed ones.")
+	callsRunning = newFunctionDesc("slimfaas_async_running",
 		"Async calls with an attempt in progress, including those waiting for a callback.")
-	callsWaitingForRetry = newFunctionDesc("slimfaas_async_waiting", "Async calls waiting for a retry.")
+	callsWaitingForRetry = newFunctionDesc("slimfaas_async_waiting", "Async calls that are delayed or wait for a retry.")
 
 	oldestDueCallSeconds = newFunctionDesc("slimfaas_async_oldest_due_seconds",
 		"Seconds for which the oldest due async call has waited for an attempt, or 0 if none is waiting. Reported only by "+
@@ -126,10 +127,11 @@ var (
 	// The next four metrics keep the names that they have in SlimFaas for .NET.
 	deadLetters = newFunctionDesc("slimfaas_dead_letters", "Dead letters currently stored.")
 	readyItems  = newFunctionDesc("slimfaas_function_queue_ready_items",
-		"Async calls and stream messages waiting for their first attempt.")
+		"Async calls and stream messages waiting for their first attempt, except delayed calls.")
 	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items",
 		"Async calls with an attempt in progress, including those waiting for a callback.")
-	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Async calls waiting for a retry.")
+	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items",
+		"Async calls that are delayed or wait for a retry.")
 
 	appliedIndex = newDesc("slimfaas_queue_applied_index",
 		"Index of the last Raft log entry applied on this node. The async call metrics are as of this index.")

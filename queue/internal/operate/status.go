@@ -21,7 +21,7 @@ if there is no leader, a member does not respond, the leader cannot reach a foll
 stores no entries or is more than a second behind, or a membership change is not committed.
 
 The first line ends with the format that a release must support to read the data. Before a
-rollback, compare it with the table in the upgrade guide.
+rollback, look up in CHANGELOG.md whether the older version reads that format.
 
 Examples:
   queue status

@@ -85,7 +85,7 @@ var (
 	// legacyListRequestsDesc is the former name of listRequestsDesc, which dashboards and alerts may still
 	// use.
 	legacyListRequestsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_listingtotal",
-		"Deprecated: use slimfaas_scaler_orchestrator_lists_total.", nil, nil)
+		"The same as slimfaas_scaler_orchestrator_lists_total, which is the name to use.", nil, nil)
 	busOverrunsDesc = prometheus.NewDesc("slimfaas_bus_overruns_total",
 		"Number of times that a bus subscription fell behind and began to drop messages.",
 		nil, nil)

@@ -99,9 +99,9 @@ problems:
   log-times-unsupported:
     statuses: [501]
     meaning: >-
-      The request has `since` or `timestamps`, but the log has no times. Either a component runs an older release, or
-      only the stored end of a finished job run is left.
-    action: Leave out these parameters, or upgrade the component that `detail` names.
+      The request has `since` or `timestamps`, but the log has no times, as when only the stored end of a finished job
+      run is left.
+    action: Leave out these parameters.
   loop:
     statuses: [508]
     meaning: >-
