@@ -3,6 +3,8 @@
 //
 // It reads request bodies within size, memory and time limits. Its Transport sends a stored request unchanged
 // and only once, except that it follows a redirect that merely adds or removes a trailing slash.
+//
+// Such a redirect must have the status 301, 307 or 308, or for GET and HEAD also 302.
 package message
 
 import (

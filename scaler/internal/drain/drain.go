@@ -9,6 +9,9 @@
 // No drain outlives its scaler: a new leader publishes every replica again, reads restarts and --timeout from the
 // previous function table, and drains again for them. For --watch, the supervisor drains by itself, because a developer
 // is waiting and the restart must work without a scaler.
+//
+// A ready victim of a scale-in, a restart or a sleep keeps getting events until nothing else delays its stop. Then its
+// standing connections close and its events end, and the deliveries that have begun get a time limit of their own.
 package drain
 
 import (

@@ -7,6 +7,11 @@
 // Each child carries a mark: environment variables that name the supervisor's state directory and the child,
 // and that its descendants inherit. Marks and pid files let the next supervisor find the processes that a
 // killed one left behind.
+//
+// Under `slimfaas up`, a detached descendant is left running. A process is detached if it has started its own session
+// and no longer writes to the command's output, as is usual for a browser or a daemon. It is stopped all the same if it
+// listens on the replica's port, or if it writes to a regular file while its parent is still part of the command. macOS
+// does not show where a process writes, so its own session is enough there.
 package process
 
 import (

@@ -1,5 +1,9 @@
 // Package shutdown stops a local stack, or one of its projects, so that each program can still reach its store when it
 // saves its state. The pure function order decides on the steps, and Stopper runs them.
+//
+// Beyond what DependsOn declares, the order follows the programs' sockets. A worker that has no open connection to its
+// store looks like a store itself if it listens or runs in a container, and can then stop after the real one. A script
+// counts as listening if a server uses a port that belongs to none of the project's programs.
 package shutdown
 
 import (

@@ -2,6 +2,10 @@
 //
 // Such an address may reach the function table a second after its process has started, or several seconds on a busy
 // Kubernetes node. Waiting grants nothing: access is decided afterwards, by what the table says then.
+//
+// A caller is held for at most 5 s. A publisher is not held for a replica that is younger than its connection, which
+// therefore cannot have opened it. Nor is it held if the edge already knows its address, such as that of an older pod
+// in a namespace that a TCP port admits, or the gateway in EDGE_OPERATOR_CIDRS.
 package addresswait
 
 import (

@@ -7,6 +7,22 @@
 // highest wins. A stabilization window filters out brief changes. Policies limit the rate of change. Finally
 // the count is clamped to the function's minimum and maximum. Incomplete data may raise the count but never
 // lowers it.
+//
+// # The load
+//
+// The load is the average number of open calls over the last 5 seconds, or the arrival rate multiplied by the duration
+// of a call if that is higher. For long calls, the average covers twice their duration, up to a minute. A function
+// scales up at once to load ÷ target, rounded up. It scales down to the highest such count of the last 60 seconds, with
+// 10% of headroom to prevent flapping, and not while calls are waiting for a replica or have been queued for longer
+// than QueueSeconds.
+//
+// With SlimFaas/NumberParallelRequestPerPodSync, the load for Concurrency also counts the calls that wait for a
+// replica, unless their backlog is brief or another replica would not help them. Until its first call has finished, a
+// function counts every waiting call. With that limit and no ReplicaMax, it does so once a call has run, and the others
+// have waited, for 5 seconds.
+//
+// For async calls, the load is (arrivals per second + due calls ÷ QueueSeconds) × the duration of a call. RateLimit and
+// SlimFaas/NumberParallelRequest cap it.
 package scale
 
 import (

@@ -7,6 +7,12 @@
 //
 // Read says what a container is and how it is doing. Tracker.Decide says whether it may start and what it keeps awake.
 // The package is pure: it does no I/O, and callers pass in the time.
+//
+// Starting is known to be wrong, and the container is then not cloned either, in two cases:
+//
+//  1. Its migration has not run: a one-shot service or pre_start hook in its depends_on chain has not succeeded yet.
+//  2. Its service needs Compose for a first start: the agent has seen inline configs, secrets or a pre_start hook, and
+//     no deployment without them since.
 package compose
 
 import (
