@@ -13,13 +13,13 @@ function labelCells(tokens) {
   });
 }
 
-// A newcomer does not need these sections. VitePress opens a collapsed group while one of its pages is shown.
-const collapsedSections = ["Exact rules", "Development"];
+// A newcomer does not need this section. VitePress opens a collapsed group while one of its pages is shown.
+const collapsedSection = "Development";
 
 function sidebarGroup(section) {
   return {
     text: section.title,
-    collapsed: collapsedSections.includes(section.title),
+    collapsed: section.title === collapsedSection,
     items: [
       ...section.pages.map((page) => ({ text: page.title, link: sitePath(page.file) })),
       ...section.sections.map(sidebarGroup),
