@@ -13,6 +13,9 @@
 // failing fast, so bad requests cannot remove it. A replica that neither accepts nor refuses a connection is considered
 // busy, because the kernel drops connections when a server's backlog is full. The price is that a host that has
 // disappeared looks busy until the function table changes. Async calls and events stay with their assigned replica.
+//
+// Ties are broken round-robin. After a failed connection, or three calls in a row without a response, the other
+// replicas are preferred, and this one is tried again after 1 to 30 seconds.
 package replica
 
 import (

@@ -98,4 +98,12 @@
 // 403 if it differs. For a public stream, it knows the publisher's namespace only while the message is retained. It
 // ends the attempt in the same way if an external publisher's message has an explicitly private path, which the edge
 // checks too.
+//
+// # What a crash costs
+//
+// Every call that a crashed replica was running loses an attempt. Any of them may have caused the crash, so their later
+// attempts run one at a time, and their last attempt waits for up to 5 s to have the replica to itself.
+//
+// A leader has no complete function table if all queue nodes have restarted and no scaler has run since. If it loses
+// its leadership while it holds an error callback in memory, that attempt ends at HttpTimeout instead.
 package dispatch

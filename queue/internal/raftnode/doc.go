@@ -109,4 +109,15 @@
 // The price is that TTLs which were set while the clock was ahead last longer, and that a majority with the same wrong
 // time is trusted. Shifting stored deadlines would run calls early after a machine boots with its clock behind.
 // Refusing to stand for election could leave two nodes without a leader.
+//
+// # The size of the state file
+//
+// A starting node rewrites a state file of which three quarters are unused, which gives space back on a file system
+// without holes. Under `ulimit -v`, the file's memory map is an eighth of the limit, and cannot grow during a backup or
+// a snapshot.
+//
+// # New members and new features
+//
+// A leader does not hold back new features for a member that it has never heard from. A node that is added or rejoins
+// during an upgrade may therefore get entries that it cannot read.
 package raftnode

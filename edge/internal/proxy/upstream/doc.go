@@ -35,4 +35,18 @@
 // A call's body is read only after the replica's SETTINGS frame has arrived. That first read ends the default timeouts,
 // so a gRPC content type lifts no limit for a function that does not speak HTTP/2. A GOAWAY is recognized by the text
 // of Go's error, which a test checks.
+//
+// # Connections that are closed
+//
+// A connection is closed instead of being reused in these cases:
+//
+//   - A request with a body got a status of 300 or above, so the server may have left the body unread.
+//   - A request had a body over 64 KiB. Node.js stops reading from a connection whose handler has left such a body
+//     unfinished.
+//   - A request with a body went to Python's http.server, as its Server header shows. It takes an unread body for the
+//     next request.
+//   - The server sent surplus bytes, such as more than its Content-Length or a body after HEAD.
+//
+// Another server that ignores a smaller body and responds with 2xx cannot be detected, and neither can a surplus that
+// arrives after the connection has been reused.
 package upstream

@@ -13,6 +13,11 @@
 // Writing the bytes again would not be enough, because ext4 can still return zeros after the next mount. With some
 // kernels, ext4 also returns EIO for a block whose first write failed. That start therefore zeroes each block that is
 // unreadable and not allocated on disk (FIEMAP_EXTENT_DELALLOC).
+//
+// # Levels
+//
+// Each level has a percentage and an amount of free space. If a snapshot needs more than 1 GiB, the three amounts grow
+// by the difference. A snapshot needs the size of the state file plus twice the payloads in the log.
 package disk
 
 import (
