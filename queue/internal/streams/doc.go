@@ -1,6 +1,8 @@
 // Package streams is the part of streams that runs on the queue's leader. It builds the commands of the state machine
 // in fsm/stream, makes the subscriptions follow the function table, and removes expired messages.
 //
+// A Directory says which stored stream a name means in a Kubernetes namespace.
+//
 // # Following the function table
 //
 // After every change of the table, a pure planner compares the annotations with the subscriptions and returns the
