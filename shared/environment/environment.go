@@ -79,8 +79,8 @@ const (
 )
 
 // Resolve returns the namespace that a short name means to a caller, given the namespaces in which the caller may use
-// that name. They may be unsorted and repeated. If it means none, namespace is empty, and ambiguous lists the namespaces
-// among which the caller must choose, if there are several.
+// that name. They may be unsorted and repeated. If it means none, namespace is empty, and ambiguous lists the
+// namespaces among which the caller must choose, if there are several.
 func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace string, ambiguous []string) {
 	shared := r.Shared()
 	switch {

@@ -79,8 +79,8 @@ func PublisherOf(caller *wire.StreamCaller) *wire.Publisher {
 	return &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
 }
 
-// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's event reaches one
-// namespace, so one value holds for all subscribers.
+// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's event reaches
+// one namespace, so one value holds for all subscribers.
 func (p *Principal) EventPublisher() *wire.Publisher {
 	return &wire.Publisher{External: !p.isInternalToAny()}
 }

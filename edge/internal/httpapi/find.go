@@ -10,8 +10,8 @@ import (
 )
 
 // FindFunction looks up a function by its exact name, then as name.namespace or an alias, and then as a short name in
-// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively. The name in a
-// request's route has already been resolved for its caller.
+// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively. The name in
+// a request's route has already been resolved for its caller.
 func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true

@@ -56,8 +56,8 @@ func (a *API) matchName(requestRoute *route.Route, method string, caller *access
 	return match
 }
 
-// resolveName gives the route the full name of its function, so that no later step depends on the caller's namespace. It
-// may be repeated. If ok is false, it has written the error response.
+// resolveName gives the route the full name of its function, so that no later step depends on the caller's namespace.
+// It may be repeated. If ok is false, it has written the error response.
 func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestInfo) (ok bool) {
 	if !a.Functions.NamespaceRules().AreApart {
 		return true

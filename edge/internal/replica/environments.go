@@ -110,8 +110,8 @@ func (s *Set) NamespaceRules() *environment.Rules {
 
 var noRules environment.Rules
 
-// NamespaceOf returns the namespace of the pod, replica or job run at addr, or "" for an outside caller. Addresses change
-// owners, so the result must not be kept for a connection.
+// NamespaceOf returns the namespace of the pod, replica or job run at addr, or "" for an outside caller. Addresses
+// change owners, so the result must not be kept for a connection.
 func (s *Set) NamespaceOf(addr netip.Addr) string {
 	pod, isListed := s.environments.podAt(addr)
 	if isListed && (pod.expiresUnixMs == 0 || time.Now().UnixMilli() < pod.expiresUnixMs) {

@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// shortWorkerName returns the name that a function's workers have registered, or "" if the record is not that of workers.
+// shortWorkerName returns the name that a function's workers have registered, or "" if the record is not that of
+// workers.
 func shortWorkerName(rec *wire.FunctionRecord) string {
 	if rec.GetKind() != wire.KindWorker {
 		return ""

@@ -116,8 +116,8 @@ func TestEnvironmentsStayApart(t *testing.T) {
 	verifyEnvironment(t, "staging", nil)
 }
 
-// TestEnvironmentsKeepBacklogsInUpgrade upgrades the base commit under traffic, while its shared and private streams have
-// backlogs.
+// TestEnvironmentsKeepBacklogsInUpgrade upgrades the base commit under traffic, while its shared and private streams
+// have backlogs.
 func TestEnvironmentsKeepBacklogsInUpgrade(t *testing.T) {
 	base := os.Getenv("SLIMFAAS_BASE_COMMIT")
 	if base == "" {

@@ -86,7 +86,7 @@ func (k *kubeQueue) leaderURL() string {
 	return "http://" + address.String()
 }
 
-func (k *kubeQueue) expectStreamResponse(request *wire.StreamRequest, wantStatus uint32, wantText string) (body string) {
+func (k *kubeQueue) expectStreamResponse(request *wire.StreamRequest, wantStatus uint32, wantText string) string {
 	k.t.Helper()
 	client := wireconnect.NewStreamServiceClient(k.newHTTPClient(), k.leaderURL(),
 		connect.WithInterceptors(bearerToken(k.tokens["edge"])))

@@ -55,8 +55,8 @@ func isPlainName(name string) bool {
 }
 
 // resolveJob returns the job that a name means to the caller, who runs in callerNamespaces. If it means none, ambiguous
-// may list the namespaces among which the caller must choose. A caller that may not use its own namespace's job never gets
-// another one instead.
+// may list the namespaces among which the caller must choose. A caller that may not use its own namespace's job never
+// gets another one instead.
 func (p principal) resolveJob(
 	catalog *wire.JobConfigure, requestedName string, callerNamespaces []string,
 ) (jobConfig *wire.JobConfiguration, ambiguous []string) {

@@ -130,7 +130,8 @@ func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.Cha
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || (isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName()))
-		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, d, f, cmp.Or(f.GetNamespace(), p.homeNamespace))
+		namespace := cmp.Or(f.GetNamespace(), p.homeNamespace)
+		hasStreamConflict, streamRetryReason := p.server.checkWorkerStreams(m, d, f, namespace)
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
 			// already registered in this session: the join only updates the worker's status, so it needs no

@@ -25,7 +25,10 @@ func (r *request) listStreams(context.Context) (any, error) {
 		for _, s := range state.Streams() {
 			info := s.Info()
 			name, isListed := r.directory.ListedName(s, r.GetCaller())
-			if !isListed || info.Name <= after || !strings.HasPrefix(name, prefix) || !api.MayRead(r.GetCaller(), scopeOf(info)) {
+			if !isListed || !api.MayRead(r.GetCaller(), scopeOf(info)) {
+				continue
+			}
+			if info.Name <= after || !strings.HasPrefix(name, prefix) {
 				continue
 			}
 			if len(page.Items) == limit {

@@ -79,8 +79,11 @@ func scopeOf(s *stream.Stream) api.Scope {
 	return api.Scope{Private: isPrivate, Namespace: namespace}
 }
 
-// resolveForOutside returns the namespace that a short name means to an outside caller, given the streams that it may use.
-func (d Directory) resolveForOutside(shortName string, mayUse func(api.Scope) bool) (namespace string, ambiguous []string) {
+// resolveForOutside returns the namespace that a short name means to an outside caller, given the streams that it may
+// use.
+func (d Directory) resolveForOutside(
+	shortName string, mayUse func(api.Scope) bool,
+) (namespace string, ambiguous []string) {
 	var candidates []string
 	for _, s := range d.state.Namesakes(shortName) {
 		if mayUse(scopeOf(s)) {
@@ -98,8 +101,8 @@ func (d Directory) AmbiguousAmong(shortName string) []string {
 	return ambiguous
 }
 
-// SubscribedName returns the stored name of the stream that a function's declaration means. storedName is the function's,
-// and namespace its real one.
+// SubscribedName returns the stored name of the stream that a function's declaration means. storedName is the
+// function's, and namespace its real one.
 func (d Directory) SubscribedName(storedName, namespace string, wanted function.StreamSubscription) string {
 	name := d.nameIn(namespace, wanted.Name)
 	own, bare := d.state.Stream(name), d.state.Stream(wanted.Name)
@@ -137,8 +140,8 @@ func (d Directory) EnvironmentOf(caller *wire.StreamCaller) string {
 	return caller.GetEnvironment()
 }
 
-// Resolve returns the stream that NAME or NAME@NAMESPACE means to a caller. mayUse says which streams count for an outside
-// caller. isNamespace reports whether a namespace has anything of SlimFaas.
+// Resolve returns the stream that NAME or NAME@NAMESPACE means to a caller. mayUse says which streams count for an
+// outside caller. isNamespace reports whether a namespace has anything of SlimFaas.
 func (d Directory) Resolve(
 	name string, caller *wire.StreamCaller, mayUse func(api.Scope) bool, isNamespace func(string) bool,
 ) Target {

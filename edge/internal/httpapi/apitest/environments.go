@@ -23,8 +23,8 @@ func hostOf(peer string) string {
 	return host
 }
 
-// KeepNamespacesApart makes the fixture an installation in the namespace "own", with the environments "prod" and "pr-1".
-// Each has an ordinary pod, and a replica of the function "web".
+// KeepNamespacesApart makes the fixture an installation in the namespace "own", with the environments "prod" and
+// "pr-1". Each has an ordinary pod, and a replica of the function "web".
 func (f *Fixture) KeepNamespacesApart(rules *wire.NamespaceRules) {
 	f.AddFunction(environment.RulesRecord, function.Default(),
 		&wire.FunctionRecord{OwnNamespace: "own", NamespaceRules: rules})

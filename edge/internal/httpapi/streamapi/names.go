@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
-// addressStream prepares a request for the queue's leader, which knows the streams and so resolves their names. If ok is
-// false, it has written the error response.
+// addressStream prepares a request for the queue's leader, which knows the streams and so resolves their names. If ok
+// is false, it has written the error response.
 func (s *Routes) addressStream(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) (ok bool) {
 	name, namespace, isValid := streams.SplitName(info.Name)
 	switch {

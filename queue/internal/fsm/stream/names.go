@@ -32,7 +32,8 @@ func (s *State) addName(stream *Stream) {
 func (s *State) removeName(stream *Stream) {
 	shortName := ShortName(stream.Name())
 	delete(s.byName, stream.Name())
-	s.byShortName[shortName] = slices.DeleteFunc(s.byShortName[shortName], func(other *Stream) bool { return other == stream })
+	isRemoved := func(other *Stream) bool { return other == stream }
+	s.byShortName[shortName] = slices.DeleteFunc(s.byShortName[shortName], isRemoved)
 	if len(s.byShortName[shortName]) == 0 {
 		delete(s.byShortName, shortName)
 	}
