@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The leading scaler publishes these records while it keeps namespaces apart. They are named like those of jobs, which
-// no release takes for functions.
+// The leading scaler publishes these records on Kubernetes, those of environments only while it keeps namespaces apart.
+// They are named like those of jobs, which no release takes for functions.
 const (
 	// RulesRecord names the record that holds the Rules.
 	RulesRecord = "job//namespaces"
@@ -46,7 +46,7 @@ func RulesOf(record *wire.FunctionRecord) Rules {
 		return Rules{}
 	}
 	return Rules{
-		AreApart:         true,
+		AreApart:         !rules.GetAreJoined(),
 		Own:              record.GetOwnNamespace(),
 		Default:          rules.GetDefaultNamespace(),
 		OwnIsEnvironment: rules.GetOwnIsEnvironment(),
@@ -57,8 +57,8 @@ func RulesOf(record *wire.FunctionRecord) Rules {
 // DefaultNamespace returns the namespace that outside callers prefer.
 func (r Rules) DefaultNamespace() string { return cmp.Or(r.Default, r.Own) }
 
-// Shared returns the namespace whose workers and jobs serve all others, or "". It is SlimFaas's own, if that is no
-// environment.
+// Shared returns the namespace whose workers, jobs and streams serve all others, or "". It is SlimFaas's own, if that
+// is no environment.
 func (r Rules) Shared() string {
 	if !r.AreApart || r.OwnIsEnvironment {
 		return ""
@@ -87,9 +87,7 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	case caller != "" && slices.Contains(candidates, caller):
 		return caller, nil
 	case caller == "" || !r.AreApart:
-	case kind == Published:
-		return "", nil
-	case caller == shared: // a job run there is an outside caller
+	case caller == shared && kind == Called: // a job run there is an outside caller
 	case shared != "" && slices.Contains(candidates, shared):
 		return shared, nil
 	default:
@@ -107,6 +105,8 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	switch {
 	case slices.Contains(eligible, r.DefaultNamespace()):
 		return r.DefaultNamespace(), nil
+	case slices.Contains(eligible, shared):
+		return shared, nil
 	case len(eligible) == 1:
 		return eligible[0], nil
 	case len(eligible) == 0:

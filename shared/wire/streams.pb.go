@@ -263,7 +263,7 @@ type StreamAppend struct {
 	Namespace     string                 `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Create        bool                   `protobuf:"varint,7,opt,name=create,proto3" json:"create,omitempty"` // create the stream if it does not exist
 	CreatePrivate bool                   `protobuf:"varint,8,opt,name=create_private,json=createPrivate,proto3" json:"create_private,omitempty"`
-	Audience      *string                `protobuf:"bytes,9,opt,name=audience,proto3,oneof" json:"audience,omitempty"` // if present, only subscribers in this namespace get the message
+	Audience      *string                `protobuf:"bytes,9,opt,name=audience,proto3,oneof" json:"audience,omitempty"` // if present, only subscribers in it get the message; see stream.AudienceIncludes
 	// anonymous_percent is set for an external publisher without an API key. All of those together get this share of
 	// the capacity and of max_keys.
 	AnonymousPercent uint32 `protobuf:"varint,10,opt,name=anonymous_percent,json=anonymousPercent,proto3" json:"anonymous_percent,omitempty"`

@@ -11,7 +11,16 @@ type Target struct {
 
 // SetTarget addresses the principal's request to a namespace. It grants nothing: the principal keeps only the
 // permissions that it has there.
-func (p *Principal) SetTarget(target Target) { p.target = target }
+func (p *Principal) SetTarget(action Action, target Target) {
+	p.target = target
+	if action != Publish || p.isOperator || p.directory == nil || !p.isVisitor() {
+		return
+	}
+	// A replica or job run publishes nothing private in another namespace, even if its network is internal to all.
+	if _, isReplica, ok := p.directory.StreamNamespaceOf(p.Addr); isReplica || !ok {
+		p.isInternal = false
+	}
+}
 
 // reaches reports whether the principal's event is addressed to the namespace of f.
 func (p *Principal) reaches(f Function) bool {

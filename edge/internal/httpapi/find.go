@@ -33,8 +33,10 @@ func (a *API) FindFunction(name string) (*replica.Function, bool) {
 
 // findWorkers returns the function of workers that a short name means to a caller in a namespace, or nil.
 func (a *API) findWorkers(name, namespace string) *replica.Function {
-	f, _ := a.Functions.ResolveShortName(name, namespace, replica.Any)
-	return f
+	if f, _ := a.Functions.ResolveShortName(name, namespace, replica.Any); f != nil && f.HasWorkers() {
+		return f
+	}
+	return nil
 }
 
 // CanonicalFunctionName returns the name under which the function table lists a function, or name itself if

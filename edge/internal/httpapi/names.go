@@ -16,7 +16,6 @@ import (
 // nameMatch is what the function name in a route means to a caller.
 type nameMatch struct {
 	name      string   // for FindFunction
-	namespace string   // of the function that a short name means, if any
 	ambiguous []string // the namespaces among which the caller must choose
 	isShort   bool     // the result depends on the caller's namespace
 }
@@ -46,7 +45,7 @@ func (a *API) matchName(requestRoute *route.Route, method string, caller *access
 	match := nameMatch{name: replica.NoFunction, ambiguous: ambiguous, isShort: true}
 	switch {
 	case f != nil:
-		match.name, match.namespace = f.Name(), f.Namespace()
+		match.name = f.Name()
 	case action != access.Operate:
 	case namespace == "" || strings.Contains(name, "."): // operators also ask for what a removed function has left
 		match.name = name
@@ -63,7 +62,14 @@ func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestI
 		return true
 	}
 	match := a.matchName(&info.Route, r.Method, &info.Caller)
-	if match.isShort && a.AwaitEnvironment(r, info, func() string { return match.namespace }) {
+	differsIn := func(namespace string) bool {
+		f, _ := a.Functions.ResolveShortName(info.SentName(), namespace, replica.Any)
+		if f == nil {
+			return match.name != replica.NoFunction || len(match.ambiguous) > 0
+		}
+		return f.Name() != match.name
+	}
+	if match.isShort && a.AwaitEnvironment(r, info, differsIn) {
 		if r.Context().Err() != nil { // the event loop cannot wait, and passes the request on
 			RefuseFunctionTableNotSynced(w)
 			return false
@@ -84,15 +90,15 @@ func RefuseAmbiguous(w http.ResponseWriter, detail string) {
 }
 
 // AwaitEnvironment waits, once for each request, while the sender of a short name may be a new pod whose address is not
-// known yet. It reports whether it has waited. outsideMeaning returns the namespace that the name means to outside
-// callers, or "". The pods there need no wait.
-func (a *API) AwaitEnvironment(r *http.Request, info *RequestInfo, outsideMeaning func() string) bool {
+// known yet. It reports whether it has waited. differsIn reports whether the name means something else to the pods of
+// an environment than to outside callers.
+func (a *API) AwaitEnvironment(r *http.Request, info *RequestInfo, differsIn func(namespace string) bool) bool {
 	caller := &info.Caller
 	if !a.Functions.AwaitsPods() || info.hasAwaitedEnvironment || caller.ViaTrustedProxy ||
 		a.Functions.NamespaceOf(caller.Addr) != "" {
 		return false
 	}
-	query := replica.NewPodQuery{Addr: caller.Addr, ConnectedAt: serve.ConnOpenedAt(r), Except: outsideMeaning()}
+	query := replica.NewPodQuery{Addr: caller.Addr, ConnectedAt: serve.ConnOpenedAt(r), DiffersIn: differsIn}
 	hasWaited, hasTimedOut := a.addressWaiter.WaitForNewPod(r.Context(), a.Functions, query)
 	info.hasAwaitedEnvironment = hasWaited
 	info.hasAwaitedAddress = info.hasAwaitedAddress || hasTimedOut
@@ -103,8 +109,8 @@ func (a *API) AwaitEnvironment(r *http.Request, info *RequestInfo, outsideMeanin
 // permissions that the caller has there. If ok is false, it has written the error response.
 func (a *API) AddressTo(w http.ResponseWriter, r *http.Request, info *RequestInfo, target access.Target) (ok bool) {
 	target.IsApart = a.Functions.NamespaceRules().AreApart && target.Namespace != ""
-	info.Caller.SetTarget(target)
 	action := info.Action(r.Method)
+	info.Caller.SetTarget(action, target)
 	decision := access.Decide(&info.Caller, action, access.Resource{})
 	if decision != access.Allow {
 		RefuseAccess(w, action, decision)

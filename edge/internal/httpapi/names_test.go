@@ -89,6 +89,8 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		{shared, outside, "ocr", "ocr.prod"},
 		{withDefault, outside, "pdf", "pdf.prod"},
 		{withPreview, outside, "pdf", "pdf.prod"},
+		{&wire.NamespaceRules{AreJoined: true, DefaultNamespace: "prod"}, outside, "pdf", "pdf.prod"},
+		{&wire.NamespaceRules{AreJoined: true}, apitest.PreviewReplica, "api", "api.own"},
 	} {
 		fx := newEnvironmentsFixture(t, c.rules)
 		for _, target := range []string{"/function/%s/", "/async-function-callback/%s/1/success"} {
@@ -137,12 +139,13 @@ func TestNewPodWaitsForItsNamespace(t *testing.T) {
 		{"the pod, for a name that is only there", "pr-1", newPod, "web", "web.pr-1", reportDelay},
 		{"an outside pod", "pr-1", apitest.OutsidePod, "api", "api.own", reportDelay},
 		{"a full name", "pr-1", newPod, "api.own", "api.own", 0},
+		{"a worker that serves all", "pr-1", apitest.OutsidePod, "mail", "mail.own", 0},
 		{"a known pod", "pr-1", apitest.ProductionPod, "api", "api.prod", 0},
 		{"a visitor from the internet", "pr-1", apitest.ExternalPeer, "api", "api.own", 0},
 		{"a pod to which the name means the same", "own", newPod, "api", "api.own", 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			fx := newEnvironmentsFixture(t, &wire.NamespaceRules{OwnIsEnvironment: true})
+			fx := newEnvironmentsFixture(t, &wire.NamespaceRules{OwnIsEnvironment: c.function != "mail"})
 			fx.SetEnvironment(c.awaitingNamespace, true)
 			defer time.AfterFunc(reportDelay, func() { fx.SetEnvironment(c.awaitingNamespace, false, newPod) }).Stop()
 			startedAt := time.Now()

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"net/netip"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +15,7 @@ import (
 
 // environmentIndex says which environment an address belongs to. Writers hold Set.mu; readers take no lock.
 type environmentIndex struct {
-	rules   atomic.Pointer[environment.Rules] // nil unless namespaces are apart
+	rules   atomic.Pointer[environment.Rules] // nil before the first record
 	pods    sync.Map                          // netip.Addr → environmentPod
 	records map[string]*wire.FunctionRecord   // by name
 	// privateCount and publicCount count the entries of pods by the result of isPrivateAddress.
@@ -54,15 +55,6 @@ func (e *environmentIndex) podAt(addr netip.Addr) (pod environmentPod, ok bool) 
 	value, _ := e.pods.Load(addr)
 	pod, ok = value.(environmentPod)
 	return pod, ok
-}
-
-// applyRules stores the record named environment.RulesRecord.
-func (e *environmentIndex) applyRules(rec *wire.FunctionRecord) {
-	if rules := environment.RulesOf(rec); rules.AreApart {
-		e.rules.Store(&rules)
-	} else {
-		e.rules.Store(nil)
-	}
 }
 
 // apply stores the record of an environment. The records of two environments may arrive in either order when an address
@@ -128,8 +120,8 @@ type NewPodQuery struct {
 	Addr netip.Addr
 	// ConnectedAt is when the caller opened its connection, or zero. A pod that is younger cannot be the caller.
 	ConnectedAt time.Time
-	// Except is an environment whose pods do not count, because the result would be the same. It may be empty.
-	Except string
+	// DiffersIn reports whether the request would mean something else in an environment. Only its pods count.
+	DiffersIn func(namespace string) bool
 }
 
 // AwaitsPods reports whether a pod of any environment awaits its address. It takes no lock.
@@ -144,7 +136,7 @@ func (s *Set) trackNewPod(q NewPodQuery) time.Duration {
 	return s.environments.newPods.track(time.Now(), unknownCaller{
 		addr:         q.Addr,
 		runningSince: q.ConnectedAt,
-		exceptRecord: environment.RecordPrefix + q.Except,
+		counts:       func(record string) bool { return q.DiffersIn(strings.TrimPrefix(record, environment.RecordPrefix)) },
 	})
 }
 

@@ -215,7 +215,7 @@ func (s *Set) applyOtherRecord(rec *wire.FunctionRecord, spec *function.Specific
 	case name == wire.VacantHostsRecord:
 		s.vacantHosts.Store(new(rec.GetVacantHosts()))
 	case name == environment.RulesRecord:
-		s.environments.applyRules(rec)
+		s.environments.rules.Store(new(environment.RulesOf(rec)))
 	case strings.HasPrefix(name, environment.RecordPrefix):
 		s.environments.apply(time.Now(), rec)
 	default:

@@ -181,7 +181,8 @@ type unknownCaller struct {
 	addr         netip.Addr
 	isLocal      bool      // addr is in Set.LocalNetworks
 	runningSince time.Time // zero if its age is not considered
-	exceptRecord string    // a record whose replicas do not count
+	// counts, if not nil, selects the records whose replicas the caller may be.
+	counts func(record string) bool
 }
 
 // isOlderThan reports whether the caller already existed before a replica that could run from start on.
@@ -199,7 +200,7 @@ func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Durati
 	defer c.mu.Unlock()
 	var listedAt time.Time // of the newest replica that the caller may be
 	for record, replicas := range c.awaited {
-		if record == caller.exceptRecord {
+		if caller.counts != nil && !caller.counts(record) {
 			continue
 		}
 		for _, r := range replicas {

@@ -162,22 +162,64 @@ func TestEachNamespaceHasItsOwnStreams(t *testing.T) {
 	})
 }
 
+// connectSharedWorker adds a worker in the namespace of SlimFaas that subscribes to "orders".
+func (k *kubeQueue) connectSharedWorker() {
+	spec, _ := function.Parse("audit", map[string]string{function.AnnotationSubscribeStream: "orders"})
+	k.applyRecord(&wire.FunctionRecord{
+		Name:      "audit.own",
+		Namespace: "own",
+		Kind:      wire.KindWorker,
+		Replicas:  []*wire.Replica{{Name: "api-0", State: wire.ReplicaState_REPLICA_STATE_READY}},
+	}, spec)
+}
+
+func TestPolledStreamBelongsToTheDefaultNamespace(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		k := newKubeQueue(t, 1, allowStreams)
+		k.publishTable("prod", "api.prod")
+		k.mustPublish(&wire.StreamCaller{CreatesPublic: true}, "inbox", "old")
+		k.mustPublish(&wire.StreamCaller{Internal: true}, "feed", "old")
+		k.publishTable("*", "api.prod")
+		read := func(caller *wire.StreamCaller, name, wantCount string) {
+			t.Helper()
+			request := &wire.StreamRequest{Operation: wire.StreamOperation_STREAM_OPERATION_GET, Caller: caller, Stream: name}
+			k.expectStreamResponse(request, 200, `"RetainedMessageCount":`+wantCount)
+		}
+		k.setRules(&wire.NamespaceRules{})
+		read(replicaIn("prod"), "inbox", "1")
+		read(&wire.StreamCaller{Internal: true, Environment: "prod"}, "feed", "1")
+		k.setRules(&wire.NamespaceRules{DefaultNamespace: "prod"})
+		k.expectRefusal(podIn("pr-1"), "inbox", 404, "")
+		k.deploySubscriber("reader.pr-1", "inbox")
+		k.mustPublish(outsideCaller, "inbox", "webhook")
+		read(replicaIn("prod"), "inbox", "2")
+		k.expectDeliveries()
+	})
+}
+
+func TestShortNameMeansTheOneNamespaceThatIsStillWatched(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		k := newEnvironmentsQueue(t)
+		k.deploySubscriber("billing.prod", "orders")
+		k.deploySubscriber("billing.staging", "orders")
+		k.awaitSubscriptionCount(2)
+		k.setRules(&wire.NamespaceRules{AreJoined: true, DefaultNamespace: "prod"})
+		k.mustPublish(outsideCaller, "orders", "webhook")
+		k.expectDeliveries("billing.prod orders: webhook")
+	})
+}
+
 func TestSharedWorkerGetsWhatOutsideCallersPublish(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		k := newEnvironmentsQueue(t)
-		spec, _ := function.Parse("audit", map[string]string{function.AnnotationSubscribeStream: "orders"})
-		k.applyRecord(&wire.FunctionRecord{
-			Name:      "audit.own",
-			Namespace: "own",
-			Kind:      wire.KindWorker,
-			Replicas:  []*wire.Replica{{Name: "api-0", State: wire.ReplicaState_REPLICA_STATE_READY}},
-		}, spec)
+		k.connectSharedWorker()
 		k.mustPublish(outsideCaller, "orders", "first")
+		k.mustPublish(podIn("prod"), "orders", "of a pod")
 		k.deploySubscriber("billing.prod", "orders")
 		k.mustPublish(outsideCaller, "orders", "second")
 		k.mustPublish(replicaIn("prod"), "orders", "inside")
 		k.expectDeliveries("audit.own orders: first", "audit.own orders: second", "billing.prod orders: second",
-			"billing.prod orders: inside")
+			"billing.prod orders: inside", "audit.own orders: of a pod")
 	})
 }
 
@@ -230,6 +272,7 @@ func (k *kubeQueue) registerWorker(f *wire.WorkerFunction, naming *wire.WorkerNa
 func TestEachNamespaceHasItsOwnWorkers(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		k := newEnvironmentsQueue(t)
+		k.setRules(&wire.NamespaceRules{DefaultNamespace: "prod"})
 		for _, c := range []struct {
 			name, namespace, environment, holder string
 			isOldEdge                            bool
@@ -246,6 +289,7 @@ func TestEachNamespaceHasItsOwnWorkers(t *testing.T) {
 			{name: "api", namespace: "prod", want: ""}, // a workload has the name
 			{name: "mail", holder: "key:a", isOldEdge: true, want: "mail"},
 			{name: "mail", holder: "key:a", environment: "prod", want: "mail"},
+			{name: "mail", holder: "key:a", environment: "pr-1", want: "mail.pr-1"},
 			{name: "mail", holder: "key:b", environment: "prod", want: "mail.prod"},
 		} {
 			naming := &wire.WorkerNaming{Environment: c.environment}
@@ -302,6 +346,10 @@ func (k *kubeQueue) verifyNamespaceFolder() {
 	k.mustPublish(replicaIn("staging"), "refunds", "of staging")
 	k.expectDeliveries("billing.prod orders: webhook", "billing.staging orders: named", "billing.staging orders: seed",
 		"ledger.prod refunds: of prod", "ledger.staging refunds: of staging")
+	k.connectSharedWorker()
+	k.mustPublish(outsideCaller, "orders", "audited")
+	k.expectDeliveries("billing.prod orders: audited", "audit.own orders: audited")
+	k.applyRecord(&wire.FunctionRecord{Name: "audit.own", Namespace: "own", Kind: wire.KindWorker}, function.Default())
 
 	deletion := &wire.StreamRequest{
 		Operation: wire.StreamOperation_STREAM_OPERATION_DELETE,

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
@@ -43,14 +44,24 @@ func (p *workerPlan) nameWorker(state *workerfsm.State, j *wire.WorkerJoin) (ret
 		}
 	case naming == nil, !rules.AreApart, !function.ValidName(name):
 		name = requested
-	case f.GetNamespace() == "" && hasName(requested, rules.Own) && state.HolderOf(requested) == f.GetHolder():
-		// The name is from a time when such a pod had no namespace of its own, and its calls wait under it.
+	case f.GetNamespace() == "" && hasName(requested, rules.Own) && state.HolderOf(requested) == f.GetHolder() &&
+		mayHaveOwnedName(rules, namespace):
+		// The name was registered while such a pod had no namespace of its own, and its calls wait under it.
 		name, namespace = requested, rules.Own
 	case f.GetHolder() == wire.ExternalWorkerHolder && hasNamesake(state, requested):
 		return "the name is not available to external workers" // it would take the calls of outside callers
 	}
 	f.Name, j.Worker.Function, f.Namespace = name, name, p.recordedNamespace(namespace)
 	return ""
+}
+
+// mayHaveOwnedName reports whether the pods of an environment count as the users of a name in SlimFaas's namespace. The
+// record does not say which pods have registered it, and a preview's must not get production's calls.
+func mayHaveOwnedName(rules environment.Rules, namespace string) bool {
+	if rules.DefaultNamespace() != rules.Shared() {
+		return namespace == rules.DefaultNamespace()
+	}
+	return !slices.Contains(rules.Previews, namespace)
 }
 
 // hasNamesake reports whether workers that are not external have a short name in any namespace.

@@ -52,7 +52,10 @@ func parsePosition(id string, info stream.Info, lowest uint64, errorText string)
 
 // seesMessage reports whether the caller may read a message. What a function publishes stays in its namespace.
 func (r *request) seesMessage(m stream.Message) bool {
-	return m.Audience == nil || api.SeesNamespace(r.GetCaller(), *m.Audience)
+	if m.Audience == nil || stream.AudienceIncludes(*m.Audience, r.GetCaller().GetNamespace()) {
+		return true
+	}
+	return api.SeesNamespace(r.GetCaller(), *m.Audience)
 }
 
 func (r *request) listMessages(ctx context.Context) (any, error) {

@@ -50,13 +50,22 @@ func (d Directory) UsersOf(s *stream.Stream) []string {
 	if _, namespace := environment.Published.Split(s.Name()); namespace != "" {
 		return []string{namespace}
 	}
+	return slices.DeleteFunc(d.bareUsers(s), func(namespace string) bool {
+		return d.state.Stream(environment.Published.Qualify(s.Name(), namespace)) != nil
+	})
+}
+
+// bareUsers returns the real namespaces that use a stream whose name has none. A public stream that is only read on
+// request shows no user, and counts as the default namespace's.
+func (d Directory) bareUsers(s *stream.Stream) []string {
 	namespaces := s.Users()
+	if len(namespaces) == 0 {
+		return []string{d.rules.DefaultNamespace()}
+	}
 	for i := range namespaces {
 		namespaces[i] = cmp.Or(namespaces[i], d.rules.Own)
 	}
-	return slices.DeleteFunc(namespaces, func(namespace string) bool {
-		return d.state.Stream(environment.Published.Qualify(s.Name(), namespace)) != nil
-	})
+	return namespaces
 }
 
 // nameIn returns the stored name that a short name has in a namespace. The stream need not exist.
@@ -66,13 +75,16 @@ func (d Directory) nameIn(namespace, shortName string) string {
 		return qualified
 	}
 	bare := d.state.Stream(shortName)
-	isUsed := bare != nil && slices.Contains(bare.Users(), d.recorded(namespace))
-	hasOlderNode := d.kindVersion > 0 && d.kindVersion < stream.Version5 // at 0, nothing is proposed
-	if isUsed || !d.rules.AreApart || hasOlderNode {
+	isUsed := bare != nil && slices.Contains(d.bareUsers(bare), namespace)
+	if isUsed || !d.rules.AreApart || d.hasOlderNode() {
 		return shortName
 	}
 	return qualified
 }
+
+// hasOlderNode reports whether a queue node is known to lack stream.Version5. While that is unknown, nothing is
+// proposed.
+func (d Directory) hasOlderNode() bool { return d.kindVersion > 0 && d.kindVersion < stream.Version5 }
 
 func scopeOf(s *stream.Stream) api.Scope {
 	namespace, isPrivate := s.Owner()
@@ -126,7 +138,7 @@ type Target struct {
 	// Exists is true if the stream does. Scope is otherwise that with which publishing would create it.
 	Exists bool
 	Scope  api.Scope
-	// Audience is not nil if other environments share the stream. It is the namespace that the request means.
+	// Audience is not nil if other environments share the stream. See stream.AudienceIncludes.
 	Audience *string
 	// Ambiguous lists the namespaces among which the caller must choose, if there are several.
 	Ambiguous []string
@@ -157,7 +169,7 @@ func (d Directory) Resolve(
 	case named != "":
 		return d.targetIn(named, shortName, caller)
 	case d.rules.AreApart && namespace != "":
-		return d.targetIn(namespace, shortName, caller)
+		return d.addSharedAudience(d.targetIn(d.resolveForPod(namespace, shortName, mayUse), shortName, caller))
 	case !d.rules.AreApart && d.state.Stream(d.nameIn(namespace, shortName)) != nil:
 		return d.targetIn(namespace, shortName, caller)
 	}
@@ -165,15 +177,37 @@ func (d Directory) Resolve(
 	if len(ambiguous) > 0 {
 		return Target{Ambiguous: ambiguous}
 	}
-	return d.targetIn(cmp.Or(namespace, d.rules.DefaultNamespace()), shortName, caller)
+	return d.addSharedAudience(d.targetIn(cmp.Or(namespace, d.rules.DefaultNamespace()), shortName, caller))
+}
+
+// resolveForPod returns the namespace in which a pod's short name means a stream, or would create one.
+func (d Directory) resolveForPod(caller, shortName string, mayUse func(api.Scope) bool) string {
+	var candidates []string
+	for _, namespace := range []string{caller, d.rules.Own} {
+		if s := d.state.Stream(d.nameIn(namespace, shortName)); s != nil && (namespace == caller || mayUse(scopeOf(s))) {
+			candidates = append(candidates, namespace)
+		}
+	}
+	namespace, _ := d.rules.Resolve(environment.Published, caller, candidates)
+	return cmp.Or(namespace, caller)
+}
+
+// addSharedAudience lets the workers of the shared namespace get a message for an environment too.
+func (d Directory) addSharedAudience(target Target) Target {
+	switch {
+	case target.Audience == nil || *target.Audience == "" || d.rules.Shared() == "":
+	case !slices.Contains(d.state.Stream(target.Name).Users(), ""):
+	case d.hasOlderNode():
+		target.Audience = nil
+	default:
+		target.Audience = new(*target.Audience + stream.AndOwn)
+	}
+	return target
 }
 
 func (d Directory) targetIn(namespace, shortName string, caller *wire.StreamCaller) Target {
 	target := Target{Name: d.nameIn(namespace, shortName)}
 	s := d.state.Stream(target.Name)
-	if bare := d.state.Stream(shortName); s == nil && bare != nil && len(bare.Users()) == 0 {
-		s = bare // a public stream that is only read on request shows no user, and so stays everyone's
-	}
 	if s == nil {
 		target.Scope = api.Scope{Private: !caller.GetCreatesPublic(), Namespace: caller.GetNamespace()}
 		if d.rules.AreApart {
@@ -196,10 +230,11 @@ func (d Directory) targetIn(namespace, shortName string, caller *wire.StreamCall
 // application sees the same in each environment. ok is false if the stream is another environment's.
 func (d Directory) ListedName(s *stream.Stream, caller *wire.StreamCaller) (name string, ok bool) {
 	namespace, shortName := d.EnvironmentOf(caller), stream.ShortName(s.Name())
+	mayRead := func(scope api.Scope) bool { return api.MayRead(caller, scope) }
 	switch {
 	case namespace == "" || caller.GetOperator():
 		return s.Name(), true
-	case d.targetIn(namespace, shortName, caller).Name == s.Name():
+	case d.nameIn(d.resolveForPod(namespace, shortName, mayRead), shortName) == s.Name():
 		return shortName, true
 	}
 	return s.Name(), caller.GetInternal() || !d.rules.AreApart

@@ -3,6 +3,7 @@ package streams
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -24,7 +25,7 @@ type Publication struct {
 	CreatePrivate bool
 	// MustExist keeps the message from creating the stream.
 	MustExist bool
-	// Audience, if not nil, is the namespace whose subscribers get the message. Otherwise all get it.
+	// Audience, if not nil, says which subscribers get the message; see stream.AudienceIncludes. Otherwise all do.
 	Audience    *string
 	IsAnonymous bool   // the publisher is external and has no API key
 	Key         []byte // see wire.PublishMessage
@@ -110,7 +111,7 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 		command.Version = stream.Version3
 		command.GetAppend().OrderingKey = p.OrderingKey
 	}
-	if stream.ShortName(p.Stream) != p.Stream {
+	if stream.ShortName(p.Stream) != p.Stream || strings.HasSuffix(command.GetAppend().GetAudience(), stream.AndOwn) {
 		command.Version = stream.Version5
 	}
 	diskFullReason, freeBytes := s.config.Node.CallRejectionReason(), uint64(max(0, s.config.Node.AvailableBytes()))

@@ -184,10 +184,10 @@ func (s *Service) BelongsToOtherNamespace(id raftcmd.ID, functionName string) bo
 	if !found || entry.Record.GetDeleted() {
 		return false // the attempt can only reach a replica of the previous record
 	}
-	var namespace string
+	var audience string
 	var isRestricted bool
 	s.config.Node.View(func(m *fsm.Machine) {
-		namespace, isRestricted = fsm.StateOf[*stream.State](m).RequiredNamespace(id)
+		audience, isRestricted = fsm.StateOf[*stream.State](m).RequiredAudience(id)
 	})
-	return isRestricted && namespace != NamespaceOf(entry.Record)
+	return isRestricted && !stream.AudienceIncludes(audience, NamespaceOf(entry.Record))
 }

@@ -11,18 +11,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// keepsNamespacesApart reports whether short names depend on the caller's namespace.
-func (p *Publisher) keepsNamespacesApart() bool {
-	watchesSeveral := len(p.WatchedNamespaces) > 1 || slices.Contains(p.WatchedNamespaces, "*")
-	return watchesSeveral && !p.NamespacesTrustEachOther
-}
-
 // SetEnvironments updates the records of the environments and of the rules for names, and returns those that changed.
 // before is the previous argument of this term, or nil.
 func (p *Publisher) SetEnvironments(
 	now time.Time, before, after map[string]*orchestrator.Environment,
 ) (records []*wire.FunctionRecord) {
-	if !p.keepsNamespacesApart() {
+	if len(p.WatchedNamespaces) == 0 {
 		return nil
 	}
 	set := func(record *wire.FunctionRecord) {
@@ -30,7 +24,14 @@ func (p *Publisher) SetEnvironments(
 			records = append(records, record)
 		}
 	}
-	rules := &wire.NamespaceRules{DefaultNamespace: p.DefaultNamespace}
+	rules := &wire.NamespaceRules{DefaultNamespace: p.DefaultNamespace, AreJoined: p.NamespacesTrustEachOther}
+	if len(p.WatchedNamespaces) == 1 && p.WatchedNamespaces[0] != "*" {
+		// Streams and workers may still have the names of several namespaces.
+		rules = &wire.NamespaceRules{DefaultNamespace: p.WatchedNamespaces[0], AreJoined: true}
+	}
+	if rules.GetAreJoined() {
+		before, after = nil, nil
+	}
 	for namespace, e := range after {
 		if e.IsPreview {
 			rules.Previews = append(rules.Previews, namespace)

@@ -52,8 +52,11 @@ func TestNoEnvironmentsUnlessNamespacesAreApart(t *testing.T) {
 	} {
 		p.BeginTerm(1)
 		records := p.SetEnvironments(time.Time{}, nil, map[string]*orchestrator.Environment{"shop": {Namespace: "shop"}})
-		if len(records) > 0 {
-			t.Errorf("%s: records = %q, want none", name, namesOfRecords(records))
+		if slices.Contains(namesOfRecords(records), environment.RecordPrefix+"shop") || p.NamespaceRules().AreApart {
+			t.Errorf("%s: records = %q with %+v, want no environment", name, namesOfRecords(records), p.NamespaceRules())
+		}
+		if got := p.NamespaceRules().Default; name == "one namespace" && got != "shop" {
+			t.Errorf("default with one namespace = %q, want shop", got)
 		}
 	}
 }

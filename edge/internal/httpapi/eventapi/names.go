@@ -11,6 +11,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/environment"
 )
 
+func isIn(namespace string) func(*replica.Function) bool {
+	return func(f *replica.Function) bool { return f.Namespace() == namespace }
+}
+
 // splitName returns the event and the namespace that a request names. The namespace is empty for a short name.
 //
 // An event's name may itself contain "@". A subscription with that exact name takes precedence, unless it would divert
@@ -19,9 +23,6 @@ func splitName(functions *replica.Set, name, caller string) (event, namespace st
 	event, namespace = environment.Published.Split(name)
 	if namespace == "" {
 		return name, ""
-	}
-	isIn := func(namespace string) func(*replica.Function) bool {
-		return func(f *replica.Function) bool { return f.Namespace() == namespace }
 	}
 	exact := functions.Subscribers(name)
 	switch {
@@ -57,9 +58,12 @@ func addressEvent(api *httpapi.API, w http.ResponseWriter, r *http.Request, info
 	info.Name, target.Namespace = splitName(functions, info.Name, functions.NamespaceOf(info.Caller.Addr))
 	isResolved := target.Namespace != "" || !functions.NamespaceRules().AreApart
 	if !isResolved {
-		api.AwaitEnvironment(r, info, func() string {
-			namespace, _ := resolveShortName(functions, info)
-			return namespace
+		api.AwaitEnvironment(r, info, func(namespace string) bool {
+			outside, ambiguous := resolveShortName(functions, info)
+			if len(ambiguous) > 0 || (outside != "" && outside != functions.NamespaceRules().Shared()) {
+				return namespace != outside
+			}
+			return slices.ContainsFunc(functions.Subscribers(info.Name), isIn(namespace))
 		})
 	}
 	if info.Caller.MayGainPermissions() && dependsOnPublisher(functions, info) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -114,6 +115,17 @@ func TestEventReachesOneEnvironment(t *testing.T) {
 	} {
 		if got := recipientsOf(c.fx, c.peer, c.event); got != c.want {
 			t.Errorf("%+v: %s from %s is for %s, want %s", *c.fx.Functions.NamespaceRules(), c.event, c.peer, got, c.want)
+		}
+	}
+}
+
+func TestInternalNetworkOpensNoPrivateEventToAnotherNamespacesReplica(t *testing.T) {
+	t.Parallel()
+	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{})
+	fx.API.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	for peer, want := range map[string]string{apitest.PreviewReplica: "404", apitest.OutsidePod: "mailer.prod"} {
+		if got := recipientsOf(fx, peer, "inside@prod"); got != want {
+			t.Errorf("inside@prod from %s is for %s, want %s", peer, got, want)
 		}
 	}
 }

@@ -73,7 +73,11 @@ func (j Routes) awaitNamespace(r *http.Request, info *httpapi.RequestInfo, name 
 	case job.ShortName(name) != name:
 		return false
 	case j.api.Functions.NamespaceRules().AreApart:
-		return j.api.AwaitEnvironment(r, info, func() string { return job.NamespaceOf(nil, match.GetJob()) })
+		outside := job.NamespaceOf(nil, match.GetJob())
+		if outside != "" && outside == j.api.Functions.NamespaceRules().Shared() && !match.GetHasNamesakes() {
+			return false
+		}
+		return j.api.AwaitEnvironment(r, info, func(namespace string) bool { return namespace != outside })
 	case match.GetHasNamesakes():
 		j.api.AwaitAddress(r, info)
 	}

@@ -22,20 +22,24 @@ func (s *Routes) addressStream(w http.ResponseWriter, r *http.Request, info *htt
 	case namespace != "":
 		return s.api.AddressTo(w, r, info, access.Target{Namespace: namespace})
 	}
-	s.api.AwaitEnvironment(r, info, func() string { return outsideMeaning(s.api.Functions, name) })
-	return true
-}
-
-// outsideMeaning returns the namespace that a short name means to outside callers, as far as annotations show it.
-func outsideMeaning(functions *replica.Set, name string) string {
+	functions := s.api.Functions
+	if !functions.AwaitsPods() || info.Caller.Namespace() != "" {
+		return true
+	}
+	// The edge knows the streams only as far as annotations show them.
 	var candidates []string
 	for _, f := range functions.All() {
 		if _, isSubscribed := f.Spec().StreamSubscription(name); isSubscribed {
 			candidates = append(candidates, f.Namespace())
 		}
 	}
-	namespace, _ := functions.NamespaceRules().Resolve(environment.Published, "", candidates)
-	return namespace
+	rules := functions.NamespaceRules()
+	outside, _ := rules.Resolve(environment.Published, "", candidates)
+	s.api.AwaitEnvironment(r, info, func(namespace string) bool {
+		inside, _ := rules.Resolve(environment.Published, namespace, candidates)
+		return cmp.Or(inside, namespace) != cmp.Or(outside, rules.DefaultNamespace())
+	})
+	return true
 }
 
 // subscriberName returns the table's name for the function in a stream's path. A short name means the one in the

@@ -59,7 +59,9 @@ func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, 
 		return false
 	}
 	info.Caller.KeyHolder = credentialsOf(r, info).holder(routes.api.CallerKeys)
-	routes.api.AwaitEnvironment(r, info, func() string { return routes.api.Functions.NamespaceRules().Own })
+	routes.api.AwaitEnvironment(r, info, func(namespace string) bool {
+		return namespace != routes.api.Functions.NamespaceRules().Own
+	})
 	if info.Caller.KeyHolder == "" {
 		routes.api.AwaitAddress(r, info)
 	}

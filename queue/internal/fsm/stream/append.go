@@ -169,5 +169,5 @@ func (s *State) internAudience(namespace string) uint32 {
 
 // isAddressedTo reports whether the subscriber gets the message.
 func (s *State) isAddressedTo(m message, sub *subscription) bool {
-	return m.audience == 0 || s.audiences[m.audience-1] == sub.record.GetSettings().GetNamespace()
+	return m.audience == 0 || AudienceIncludes(s.audiences[m.audience-1], sub.record.GetSettings().GetNamespace())
 }

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -21,6 +22,15 @@ func isValidName(name string, version uint32) bool {
 		name = ShortName(name)
 	}
 	return function.ValidStreamName(name)
+}
+
+// AndOwn, as the suffix of an audience, adds the namespace of SlimFaas to it. It needs Version5.
+const AndOwn = "+"
+
+// AudienceIncludes reports whether a message with this audience is for a namespace, in the form of Access.Namespace.
+func AudienceIncludes(audience, namespace string) bool {
+	named, includesOwn := strings.CutSuffix(audience, AndOwn)
+	return namespace == named || (includesOwn && namespace == "")
 }
 
 func (s *State) addName(stream *Stream) {

@@ -42,7 +42,7 @@ type Message struct {
 	BodySize       uint64
 	PayloadSeq     uint64    // the key of its wire.StoredRequest in the store
 	Body           *fsm.Body // nil unless the body is stored in parts; read-only
-	Audience       *string   // the namespace whose subscribers get the message; nil if all do
+	Audience       *string   // see AudienceIncludes; nil if all subscribers get the message
 }
 
 // Subscription is a snapshot of a subscription. Positions are message numbers.
@@ -103,9 +103,9 @@ func (s *State) HasSubscription(id raftcmd.ID) bool {
 	return s != nil && s.deliveries[id] != nil && s.deliveries[id].subscription != nil
 }
 
-// RequiredNamespace returns the only namespace to which the call with this ID may be delivered: the owner of a private
+// RequiredAudience returns the audience to which the call with this ID may be delivered: the owner of a private
 // stream, even a deleted one, or else the audience of a retained message. ok is false if there is no such restriction.
-func (s *State) RequiredNamespace(id raftcmd.ID) (namespace string, ok bool) {
+func (s *State) RequiredAudience(id raftcmd.ID) (audience string, ok bool) {
 	d := s.deliveries[id]
 	if d == nil {
 		return "", false

@@ -29,7 +29,7 @@ const Version3 = 3
 // Version4 counts the unprocessed messages of a subscription that ends because its function is missing.
 const Version4 = 4
 
-// Version5 creates a stream whose name has a namespace. Only a command for such a stream uses it.
+// Version5 adds names with a namespace, and audiences that end in AndOwn. Only a command that has one uses it.
 const Version5 = 5
 
 // The retention of a new stream, until a subscriber's command sets another. A change of these numbers would change the
