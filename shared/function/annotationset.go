@@ -175,6 +175,9 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 // entries are skipped with a warning.
 func (a annotationSet) readHosts() (hosts []string, paths []HostPath) {
 	for _, item := range a.stringList(AnnotationHost) {
+		if strings.HasPrefix(item, noHost) {
+			continue
+		}
 		entry, ok := parseHostPath(item)
 		host := entry.Host
 		if !ok {
