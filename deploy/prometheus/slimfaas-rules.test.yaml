@@ -189,6 +189,11 @@ tests:
       - {series: 'slimfaas_queue_applied_index{instance="queue-1"}', values: 1+1x160}
       - {series: 'slimfaas_async_dead_total{instance="queue-0", function="mail"}', values: 0x60 1x100}
       - {series: 'slimfaas_async_dead_total{instance="queue-1", function="mail"}', values: 0x60 1x100}
+      - {series: 'slimfaas_dead_letters{instance="queue-0", function="mail"}', values: 0x60 1x100}
+      - {series: 'slimfaas_dead_letters{instance="queue-1", function="mail"}', values: 0x60 1x100}
+      # A preview that was erased right after its dead letter.
+      - {series: 'slimfaas_async_dead_total{instance="queue-0", function="api.pr-7"}', values: 0x56 1x100}
+      - {series: 'slimfaas_dead_letters{instance="queue-0", function="api.pr-7"}', values: 0x56 1 0x100}
       - {series: 'slimfaas_async_dead_total{instance="queue-0", function="new"}', values: _x61 2x100}
       - {series: 'slimfaas_async_dead_total{instance="queue-1", function="new"}', values: _x61 2x100}
       - {series: 'slimfaas_dead_letters{instance="queue-0", function="new"}', values: _x61 2x100}
@@ -445,6 +450,25 @@ tests:
               runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/guides/streams.md
       - {alertname: SlimFaasStreamMessagesExpired, eval_time: 11m, exp_alerts: *messagesExpired}
       - {alertname: SlimFaasStreamMessagesExpired, eval_time: 12m, exp_alerts: []}
+
+  - name: a certificate of one year enters its last 30 days and is renewed, while one of a day is half over
+    interval: 1m
+    input_series:
+      - {series: 'slimfaas_certificate_expiration_timestamp_seconds{instance="edge-0", use="internal"}', values: 2592270x9 31536000x9}
+      - {series: 'slimfaas_certificate_not_before_timestamp_seconds{instance="edge-0", use="internal"}', values: -28943730x9 0x9}
+      - {series: 'slimfaas_certificate_expiration_timestamp_seconds{instance="queue-0", use="internal"}', values: 43200x19}
+      - {series: 'slimfaas_certificate_not_before_timestamp_seconds{instance="queue-0", use="internal"}', values: -43200x19}
+    alert_rule_test:
+      - {alertname: SlimFaasCertificateExpires, eval_time: 4m, exp_alerts: []}
+      - alertname: SlimFaasCertificateExpires
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: critical, use: internal}
+            exp_annotations:
+              summary: "The internal certificate of SlimFaas expires in 29d 23h 57m 30s"
+              description: "Its renewal has failed or is not set up. After it expires, the programs cannot reach each other, and async calls get 503. To see the remedy, run: slimfaas doctor"
+              runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+      - {alertname: SlimFaasCertificateExpires, eval_time: 12m, exp_alerts: []}
 
   - name: a missing subscriber loses its backlog while the queue's leader changes, and messages of another stream expire
     interval: 1m

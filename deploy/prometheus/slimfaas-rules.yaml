@@ -107,17 +107,17 @@ groups:
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       # A function's counter starts at 0, so its first dead letters count as an increase. The second term covers calls
-      # that fail before Prometheus has scraped that 0: the series is new, but the node is not. A function that
-      # returns after its removal has a new series with its old count too, but no dead letters.
+      # that fail before Prometheus has scraped that 0: the series is new, but the node is not. Without dead
+      # letters there is nothing to look at, as after a preview was erased, or when a removed function returns.
       - alert: SlimFaasDeadLetters
         expr: |
           (
             increase(slimfaas_async_dead_total[10m]) > 0
             or
             (slimfaas_async_dead_total > 0 unless slimfaas_async_dead_total offset 10m)
-              and slimfaas_dead_letters > 0
               and on (namespace, instance) (slimfaas_queue_applied_index offset 10m)
-          ) and on (namespace, instance) slimfaas_queue_leader == 1
+          ) and slimfaas_dead_letters > 0
+            and on (namespace, instance) slimfaas_queue_leader == 1
         labels:
           severity: warning
         annotations:
@@ -202,6 +202,22 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, so it rejects async calls"
           description: "Free or add disk space, and the node accepts calls again. To see the backlog of async calls, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} calls"
+          runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
+
+      # The margin is that of `slimfaas doctor`: a tenth of the validity period, and at most 30 days.
+      - alert: SlimFaasCertificateExpires
+        expr: |
+          min by (namespace, use) (
+            slimfaas_certificate_expiration_timestamp_seconds - time()
+              < clamp_max((slimfaas_certificate_expiration_timestamp_seconds
+                - slimfaas_certificate_not_before_timestamp_seconds) / 10, 30 * 86400)
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.use }} certificate of SlimFaas expires in {{ $value | humanizeDuration }}"
+          description: "Its renewal has failed or is not set up. After it expires, the programs cannot reach each other, and async calls get 503. To see the remedy, run: slimfaas{{ with $labels.namespace }} -n {{ . }}{{ end }} doctor"
           runbook_url: https://github.com/slimfaas/slimfaas/blob/main/docs/operations/troubleshooting.md
 
       # All counters in one scrape of a queue node are read at the same Raft index, so the next two rules need no

@@ -14,5 +14,5 @@ func listSurface() []string {
 	return slices.Concat(route.Surface(),
 		obs.DescribeMetrics(obs.NewRegistry("edge"), &metrics.Collector{}, metrics.NewWakeHistogram(),
 			metrics.HealthCollector(nil), metrics.NewWorkersGauge(nil), metrics.PortsCollector(nil),
-			metrics.StallCollector(nil)))
+			metrics.StallCollector(nil), obs.CertificateCollector{}))
 }

@@ -7,5 +7,5 @@ import (
 
 // listSurface lists the metrics of a queue node, for the generator of their reference page.
 func listSurface() []string {
-	return obs.DescribeMetrics(obs.NewRegistry("queue"), metrics.Collector{})
+	return obs.DescribeMetrics(obs.NewRegistry("queue"), metrics.Collector{}, obs.CertificateCollector{})
 }

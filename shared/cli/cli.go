@@ -42,7 +42,7 @@ func NewWithPlatform(name, short string, connect Connect, platform Platform) *co
 		cs.restartCommand(), cs.pauseCommand(), cs.resumeCommand(), cs.wakeAllCommand(),
 		cs.callCommand(), cs.publishCommand(), cs.streamsCommand(),
 		cs.callsNoun(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsNoun(), cs.workersCommand(), cs.dataCommand(),
-		cs.hostsCommand(), cs.namesCommand(),
+		cs.hostsCommand(), cs.namesCommand(), cs.namespacesCommand(),
 		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
 		cs.logsCommand(), cs.clusterCommand(), cs.doctorCommand(),
 	)

@@ -137,8 +137,25 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	rows.add("Wake group", result.Inputs.WakeGroup)
 	rows.add("Wakes at", result.Inputs.WakeSchedule)
 	rows.add("Scheduled", result.describeSchedules()...)
+	rows.add("From Namespace", result.describeOrigins(function.FromNamespace)...)
+	rows.add("From workload", result.describeOrigins(function.FromWorkload)...)
 	rows.add("Next", next)
 	return rows
+}
+
+// describeOrigins returns a line for each annotation that comes from one source.
+func (result *explanation) describeOrigins(source string) (lines []string) {
+	for _, origin := range result.Origins {
+		if origin.From != source {
+			continue
+		}
+		line := origin.Annotation + "=" + strings.Join(strings.Fields(origin.Value), " ")
+		if origin.Skipped != "" {
+			line += " is skipped: " + origin.Skipped
+		}
+		lines = append(lines, printable.Escape(line))
+	}
+	return lines
 }
 
 func (result *explanation) describeDependencies() string {

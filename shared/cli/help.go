@@ -27,7 +27,9 @@ var helpGroups = []struct {
 	{"call", "Call functions and run jobs:", []string{"call", "calls", "publish", "streams", "run", "jobs"}},
 	{"control", "Control replicas:", []string{"wake", "sleep", "scale", "restart", "pause", "resume"}},
 	{"stored", "Store data:", []string{"data", "lock"}},
-	{helpGroupSystem, "Manage the installation:", []string{"cluster", "workers", "hosts", "names", "wake-all", "local"}},
+	{helpGroupSystem, "Manage the installation:", []string{
+		"cluster", "workers", "hosts", "names", "namespaces", "wake-all", "local",
+	}},
 }
 
 // Cobra's only switch for listing commands in the order in which they were added is global.

@@ -13,6 +13,7 @@ func TestJSONOutputKeepsUnknownFields(t *testing.T) {
 	t.Parallel()
 	for command, response := range map[string]string{
 		"hosts ls":           `[{"Host":"shop.example","Added":1}]`,
+		"namespaces":         `[{"Name":"pr-7","Added":1}]`,
 		"workers ls":         `[{"Name":"reports","Added":1}]`,
 		"calls shop --retry": `{"Retried":2,"Added":1}`,
 	} {

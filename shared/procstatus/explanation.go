@@ -18,6 +18,8 @@ type Explanation struct {
 	// Command is the command line of a local process, without secrets. Images are those of the containers.
 	Command string   `json:"Command,omitempty"`
 	Images  []string `json:"Images,omitempty"`
+	// Origins says where the values come from that a Kubernetes Namespace can set. It is empty if that sets none.
+	Origins []function.Origin `json:"Origins,omitempty"`
 	// Restarting is true while the function's replicas are being replaced.
 	Restarting bool `json:"Restarting,omitempty"`
 	// Restart is the latest restart that this leader knows. It also covers the start of the last new replicas.

@@ -116,6 +116,7 @@ type node struct {
 	table            wireconnect.TableServiceClient // the function table
 	jobs             wireconnect.JobServiceClient
 	hosts            wireconnect.HostServiceClient // its long poll would keep rpcHTTP open and pinging
+	previews         wireconnect.PreviewServiceClient
 	workers          wireconnect.WorkerServiceClient
 	logs             wireconnect.LogServiceClient
 	operatorRequests wireconnect.AskServiceClient
@@ -239,6 +240,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
 		hosts:            wireconnect.NewHostServiceClient(streamHTTP, url, options...),
+		previews:         wireconnect.NewPreviewServiceClient(rpcHTTP, url, options...),
 		workers:          wireconnect.NewWorkerServiceClient(rpcHTTP, url, options...),
 		logs:             wireconnect.NewLogServiceClient(bodyHTTP, url, options...),
 		operatorRequests: wireconnect.NewAskServiceClient(rpcHTTP, url, options...),

@@ -5726,6 +5726,7 @@ type ConfigWarning struct {
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Namespace     string                 `protobuf:"bytes,60,opt,name=namespace,proto3" json:"namespace,omitempty"` // set instead of those if the warning is about a Kubernetes Namespace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5777,6 +5778,13 @@ func (x *ConfigWarning) GetJob() string {
 func (x *ConfigWarning) GetText() string {
 	if x != nil {
 		return x.Text
+	}
+	return ""
+}
+
+func (x *ConfigWarning) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
 	}
 	return ""
 }
@@ -9723,15 +9731,16 @@ type DemandReport struct {
 	Parts     uint32                 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`
 	Functions []*FunctionDemand      `protobuf:"bytes,7,rep,name=functions,proto3" json:"functions,omitempty"`
 	// The next two fields are set only in responses to with_trouble requests.
-	Members        []*Member        `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
-	LateSchedules  []*LateSchedule  `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`     // the failing schedules of jobs, for edges that do not read schedules
-	FullDataStore  *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`  // absent: the store has capacity
-	Unwatched      []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                 // functions whose calls wait because their namespace is not watched or not known
-	StreamProblems []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"` // at most 1,000; only with with_trouble
-	UnreadStreams  []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`    // at most 10; only with with_trouble
-	RemovedJobs    []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`          // those that still have schedules; at most 1,000; only with with_trouble
-	Schedules      *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                // only with with_trouble
-	Limits         []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                      // at most 1,000; only with with_trouble
+	Members            []*Member        `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
+	LateSchedules      []*LateSchedule  `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`                 // the failing schedules of jobs, for edges that do not read schedules
+	FullDataStore      *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`              // absent: the store has capacity
+	Unwatched          []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                             // functions whose calls wait because their namespace is not watched or not known
+	StreamProblems     []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"`             // at most 1,000; only with with_trouble
+	UnreadStreams      []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`                // at most 10; only with with_trouble
+	RemovedJobs        []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`                      // those that still have schedules; at most 1,000; only with with_trouble
+	LeftoverNamespaces []string         `protobuf:"bytes,60,rep,name=leftover_namespaces,json=leftoverNamespaces,proto3" json:"leftover_namespaces,omitempty"` // with stored state, but no function or job; only with with_trouble
+	Schedules          *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                            // only with with_trouble
+	Limits             []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                                  // at most 1,000; only with with_trouble
 	// has_leading_scaler is set if a leading scaler has just called this node. It is absent on the bus.
 	HasLeadingScaler bool `protobuf:"varint,111,opt,name=has_leading_scaler,json=hasLeadingScaler,proto3" json:"has_leading_scaler,omitempty"`
 	// The next two have at most 10 entries each, and are set only with with_trouble.
@@ -9865,6 +9874,13 @@ func (x *DemandReport) GetUnreadStreams() []*UnreadStream {
 func (x *DemandReport) GetRemovedJobs() []string {
 	if x != nil {
 		return x.RemovedJobs
+	}
+	return nil
+}
+
+func (x *DemandReport) GetLeftoverNamespaces() []string {
+	if x != nil {
+		return x.LeftoverNamespaces
 	}
 	return nil
 }
@@ -11890,11 +11906,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06client\x18\x04 \x01(\tR\x06client\"b\n" +
 	"\x0eConfigWarnings\x126\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\rR\aomitted\"Q\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"o\n" +
 	"\rConfigWarning\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"y\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x1c\n" +
+	"\tnamespace\x18< \x01(\tR\tnamespace\"y\n" +
 	"\x11MissingPermission\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
@@ -12232,7 +12249,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06events\x18\x0e \x01(\rR\x06events\x12%\n" +
 	"\x0eearlier_events\x18\x0f \x01(\rR\rearlierEvents\x12#\n" +
 	"\rserved_events\x18\x10 \x01(\rR\fservedEvents\x12&\n" +
-	"\x0fhas_taken_event\x18\x11 \x01(\bR\rhasTakenEvent\"\xf1\x06\n" +
+	"\x0fhas_taken_event\x18\x11 \x01(\bR\rhasTakenEvent\"\xa2\a\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -12248,7 +12265,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tunwatched\x18\v \x03(\tR\tunwatched\x12C\n" +
 	"\x0fstream_problems\x18\x14 \x03(\v2\x1a.slimfaas.v1.StreamProblemR\x0estreamProblems\x12@\n" +
 	"\x0eunread_streams\x18K \x03(\v2\x19.slimfaas.v1.UnreadStreamR\runreadStreams\x12!\n" +
-	"\fremoved_jobs\x18Y \x03(\tR\vremovedJobs\x129\n" +
+	"\fremoved_jobs\x18Y \x03(\tR\vremovedJobs\x12/\n" +
+	"\x13leftover_namespaces\x18< \x03(\tR\x12leftoverNamespaces\x129\n" +
 	"\tschedules\x18d \x01(\v2\x1b.slimfaas.v1.ScheduleReportR\tschedules\x120\n" +
 	"\x06limits\x18n \x03(\v2\x18.slimfaas.v1.LimitReportR\x06limits\x12,\n" +
 	"\x12has_leading_scaler\x18o \x01(\bR\x10hasLeadingScaler\x12D\n" +

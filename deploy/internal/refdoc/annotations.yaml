@@ -336,7 +336,8 @@ sections:
           precedence over a wildcard, and a longer wildcard over a shorter one. An entry with a path, such as
           `shop.example.com/api`, claims only that prefix, so that several functions of one namespace can share a host.
           External callers then [get 404 at `/function/NAME/`](../concepts/access-control.md#functions-with-an-address-of-their-own).
-          `slimfaas up` adds `NAME.localhost`.
+          `slimfaas up` adds `NAME.localhost`. On Kubernetes, `{name}` and `{namespace}` stand for those of the workload, and
+          [its Namespace can replace the host names](../guides/preview-environments.md#host-names).
       - name: SlimFaas/PreserveHost
         type: boolean
         default: "false"
@@ -641,10 +642,22 @@ sections:
         dotnet: true
         description: The images that a request may choose for a run. `*` is a wildcard.
 
+  - title: Kubernetes Namespaces
+    intro: |
+      On a Namespace, `IdleTimeout`, `Schedule`, `ReplicasMin`, `WakeGroup`, `WaitingPage` and `NoWakeUserAgents` are the defaults of its functions, and `Host` replaces their host names. See [Preview environments](../guides/preview-environments.md).
+    forOtherObjects: true
+    entries:
+      - name: SlimFaas/Preview
+        type: boolean
+        default: "false"
+        example: "true"
+        platforms: Kubernetes
+        description: Makes the Namespace a preview. All that it has stored is erased once it is deleted, and it loses every host name and port that another namespace claims.
+
   - title: Kubernetes Services
     intro: |
       Set this annotation on a Service, not on a workload. See [Keep your Kubernetes Services](../guides/kubernetes-services.md).
-    forServices: true
+    forOtherObjects: true
     entries:
       - name: SlimFaas/TargetFunction
         type: function

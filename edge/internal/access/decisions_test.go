@@ -127,7 +127,7 @@ var rows = []row{
 		"/logs/shop, /job/a/b/logs, /scale/shop, /restart/shop, /pause/shop, /keep-awake, /cluster, /dead-letters, " +
 		"/async-calls/retry, " +
 		"/dead-letters/shop, /activity/shop, /workers, /workers/a, /history, /savings, /debug/a, /live, /data, " +
-		"/hosts, /hosts/a, /names/a"},
+		"/hosts, /hosts/a, /names/a, /namespaces, /namespaces/a"},
 }
 
 const legend = `

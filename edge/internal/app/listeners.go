@@ -61,6 +61,7 @@ func (a *App) buildServers() {
 	registry.MustRegister(
 		a.newMetricsCollector(),
 		a.wakeMetrics,
+		obs.CertificateCollector{Files: a.files.tls},
 		metrics.HealthCollector(a.monitors.scrape.Issues),
 		metrics.NewWorkersGauge(a.workerHub.ConnCount),
 		metrics.StallCollector(a.api.StallBudget.Stats),

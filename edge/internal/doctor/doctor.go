@@ -134,6 +134,7 @@ func (d *Doctor) addStoredState(ctx context.Context, in *health.Installation) {
 	in.SharedStreams = report.GetSharedStreams()
 	in.AmbiguousShortNames = report.GetAmbiguousNames()
 	in.Limits = report.GetLimits()
+	in.LeftoverNamespaces = report.GetLeftoverNamespaces()
 	in.RemovedJobs = report.GetRemovedJobs()
 	for _, demand := range report.GetFunctions() {
 		_, exists := d.Functions.Get(demand.GetFunction())

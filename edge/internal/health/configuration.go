@@ -15,6 +15,10 @@ func checkAnnotations(in *Installation, _ time.Time) Check {
 		}
 		check := Check{Summary: "all valid"}
 		for _, warning := range list.GetWarnings() {
+			if warning.GetNamespace() != "" {
+				check.Issues = append(check.Issues, describeNamespaceWarning(warning))
+				continue
+			}
 			name := cmp.Or(warning.GetFunction(), "Job "+warning.GetJob())
 			check.Issues = append(check.Issues, Issue{
 				Kind:     IgnoredAnnotation,

@@ -68,7 +68,9 @@ type Installation struct {
 	// RemovedFunctions are the stored calls of unknown functions, and RemovedJobs the unknown jobs that have schedules.
 	RemovedFunctions []*wire.FunctionDemand
 	RemovedJobs      []string
-	Schedules        *wire.ScheduleReport
+	// LeftoverNamespaces have something stored, but no function or job.
+	LeftoverNamespaces []string
+	Schedules          *wire.ScheduleReport
 	// StoredStateUnknown is true if the queue's leader did not respond to the request for these three.
 	StoredStateUnknown bool
 
@@ -244,7 +246,8 @@ func checkAsyncCalls(in *Installation, _ time.Time) Check {
 		DescribeScarceKeys(in.Limits),
 		DescribeUnreadStreams(in.UnreadStreams, in.Suggest),
 		describeSharedStreams(in.SharedStreams, in.Suggest),
-		describeRemovedFunctions(in))
+		describeRemovedFunctions(in),
+		describeLeftoverNamespaces(in))
 	if in.StoredStateUnknown || in.SessionsUnknown || in.hasIssue(NoQueueLeader) {
 		check.Unchecked = []string{"The queue's leader did not respond."}
 	}

@@ -242,6 +242,16 @@ var patterns = []pattern{
 		action:        access.Operate,
 		servedByQueue: true,
 	},
+	ofQueue(Namespaces, "namespaces", 0),
+	{
+		family:        Namespace,
+		metricsLabel:  "/namespaces/{namespace}",
+		literal:       "namespaces",
+		params:        1,
+		methods:       []string{"DELETE"},
+		action:        access.Operate,
+		servedByQueue: true,
+	},
 	{
 		family:       ShortName,
 		metricsLabel: "/names/{functionName}",

@@ -47,6 +47,8 @@ const (
 	WorkerName // delete one of the function names that workers have registered
 	Hosts      // the host names that are reserved for functions
 	Host       // release one of them
+	Namespaces // what each Kubernetes namespace has stored
+	Namespace  // erase that of one
 	ShortName  // release the short name of a Compose service
 	Activity   // a function's recent async attempts and event deliveries
 	History    // statistics over time

@@ -159,6 +159,7 @@ func (a *App) registerCallbacks(hostService *hosts.Service, scheduleService *sch
 	a.node.OnChange(a.streams.OnApplied)
 	a.node.OnLeading(a.streams.RunAsLeader)
 	a.node.OnChange(a.rpcServer.NotifyHostChanges)
+	a.node.OnChange(a.rpcServer.NotifyPreviewChanges)
 	a.node.OnLeading(hostService.RunAsLeader)
 	a.node.OnLeading(scheduleService.RunAsLeader)
 }
@@ -176,6 +177,7 @@ func (a *App) listenAPI(ctx context.Context, admin *rpc.Admin, linkTLS linkTLSCo
 
 func (a *App) listenAdmin(ctx context.Context) error {
 	registry := obs.NewRegistry("queue")
+	registry.MustRegister(obs.CertificateCollector{Files: a.tlsFiles})
 	registry.MustRegister(metrics.New(metrics.Sources{
 		Node:             a.node,
 		Dispatcher:       a.dispatcher,

@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/backlog"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/hosts"
+	"github.com/slimfaas/slimfaas/queue/internal/namespaces"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -49,6 +50,9 @@ type Queue interface {
 	DeleteWorkerNames(ctx context.Context, names []string) error
 	// ReleaseHost deletes the reservation of a host name.
 	ReleaseHost(context.Context, hosts.Reservation) error
+	// Namespaces lists and erases namespaces. RPCError converts its errors for the edge, which may retry elsewhere.
+	Namespaces() *namespaces.Service
+	RPCError(error) error
 	// ListCallSchedules returns a function's schedules with their latest calls.
 	ListCallSchedules(ctx context.Context, function string) ([]callview.Schedule, error)
 }
@@ -81,6 +85,8 @@ var routes = map[string]handler{
 	"GET /history/{}":               request.getHistory,
 	"GET /hosts":                    request.listHosts,
 	"DELETE /hosts/{}":              request.releaseHost,
+	"GET /namespaces":               request.listNamespaces,
+	"DELETE /namespaces/{}":         request.eraseNamespace,
 	"GET /savings":                  request.getSavings,
 	"GET /savings/{}":               request.getSavings,
 	"GET /schedules/{}":             request.listCallSchedules,

@@ -30,6 +30,7 @@ func (s *Server) ReadData(
 // addDataWrite adds a write of the /data API to the batch of Raft commands that su, one Submit request, is
 // building, or refuses it. opIndex is the position of the write among the request's operations.
 func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opIndex int) error {
+	r.IdempotencyKey = su.server.namespaces.ScopeKey(r.GetNamespace(), r.GetIdempotencyKey())
 	// PrepareWrite returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
 	// validate the write, it runs the callback, whose read barrier waits until all committed entries are
 	// applied.

@@ -56,6 +56,7 @@ func (s *Server) Change(
 			results[i] = refusal
 			continue
 		}
+		s.scopeKeyOfRun(change.GetSubmit())
 		c, err := jobfsm.EncodeCommand(change)
 		if err != nil {
 			results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Detail: err.Error()}

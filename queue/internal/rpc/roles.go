@@ -123,6 +123,8 @@ var rolesByProcedure = map[string][]string{
 	wireconnect.AskServiceAskProcedure:      {RoleEdge},
 	wireconnect.StatsServiceHandInProcedure: {RoleEdge, RoleScaler}, // see also validateStatsReport
 
+	wireconnect.PreviewServiceChangePreviewsProcedure: {RoleScaler},
+
 	wireconnect.DataServiceReadDataProcedure: {RoleEdge},
 	wireconnect.DataServiceReadFileProcedure: {RoleEdge},
 

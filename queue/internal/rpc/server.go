@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/hosts"
 	"github.com/slimfaas/slimfaas/queue/internal/jobapi"
+	"github.com/slimfaas/slimfaas/queue/internal/namespaces"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
@@ -182,6 +183,8 @@ type Server struct {
 	streamAPI *streamapi.API
 	jobs      *jobapi.Service
 
+	namespaces *namespaces.Service
+
 	workerWatchState workerWatchState
 	workerNames      workerNameTracker
 	hostChangeCount  atomic.Uint64 // log entries that have changed the reserved hosts
@@ -201,6 +204,7 @@ func New(c Config) *Server {
 		config:      c,
 		waiters:     longPollWaiters{byID: map[raftcmd.ID][]notify.Signal{}},
 		data:        dataapi.New(c.Node, c.Data, c.Log),
+		namespaces:  namespaces.New(c.Node, c.Table, c.Names, c.Log),
 		workerNames: workerNameTracker{claimAdded: notify.NewSignal()},
 		streamAPI:   &streamapi.API{Node: c.Node, Streams: c.Streams, Table: c.Table, Names: c.Names},
 	}
@@ -228,6 +232,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewWorkerServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewHostServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewPreviewServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
 	// The AskService handles HTTP requests that an edge forwards to the leader, such as those for dead
 	// letters.

@@ -113,6 +113,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members = s.config.Node.Cluster().GetMembers()
 	s.addSchedules(report, time.Now())
 	report.RemovedJobs = s.jobs.RemovedJobsWithSchedules()
+	report.LeftoverNamespaces = s.namespaces.Leftovers()
 	report.FullDataStore = s.data.FullStoreStatus(time.Now())
 	report.UnreadStreams = s.streamAPI.UnreadStreams(time.Now())
 	s.addNameProblems(report)

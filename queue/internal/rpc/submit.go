@@ -365,7 +365,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 	case len(a.GetRequestHash()) != len(options.RequestHash):
 		return options, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(options.RequestHash))
 	}
-	options.Key, options.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
+	options.Key, options.RequestHash = su.server.storedKeyOfCall(a), raftcmd.Hash(a.GetRequestHash())
 	options.KeyExpiresUnixMs = su.stateClockUnixMs() + wire.IdempotencyWindow.Milliseconds()
 	options.MaxKeys = su.server.config.MaxIdempotencyKeys
 	return options, ""

@@ -261,6 +261,7 @@ func (a *App) newJobController() *jobs.Controller {
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
 		Runner:                   runner,
+		IsWithheld:               a.workloads.IsWithheld,
 		Queue:                    a.queue,
 		IsFunctionReady:          a.isFunctionReady,
 		Wake:                     a.wakeJobDependencies,
@@ -346,7 +347,7 @@ func (a *App) runElection(ctx context.Context) error {
 	workloadsChanged := make(chan struct{}, 1)
 	a.workloads.NotifyOnChange(workloadsChanged)
 	defer a.workloads.StopNotify(workloadsChanged)
-	for !a.workloads.Snapshot().Synced {
+	for !a.workloads.Snapshot().Synced || a.workloads.AwaitsRecordedPreviews() {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -360,6 +361,7 @@ func (a *App) runElection(ctx context.Context) error {
 		defer stop()
 		tasks.Go(func() { a.jobs.Lead(termCtx, a.controller.Epoch) })
 		tasks.Go(func() { a.triggers.Run(termCtx) })
+		tasks.Go(func() { a.recordPreviews(termCtx) })
 		if keeper, ok := a.Orchestrator.(orchestrator.NameKeeper); ok {
 			tasks.Go(func() { a.settleClaims(termCtx, keeper) })
 		}

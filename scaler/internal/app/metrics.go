@@ -16,7 +16,7 @@ import (
 // in SlimFaas for .NET, and only the leader exports them.
 func (a *App) newRegistry() *prometheus.Registry {
 	registry := obs.NewRegistry("scaler")
-	registry.MustRegister(collector{a})
+	registry.MustRegister(collector{a}, obs.CertificateCollector{Files: a.tls})
 	return registry
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -127,6 +128,10 @@ func (a *App) vanishedFunctions(ctx context.Context) []orchestrator.VanishedFunc
 
 // explainMissingFunction returns why there is no function of that name, or "" if no reason is known.
 func (a *App) explainMissingFunction(ctx context.Context, name string) string {
+	if _, namespace, _ := strings.CutLast(name, "."); slices.Contains(a.workloads.NamespaceWarnings()[namespace],
+		workload.WithheldReason) {
+		return "the namespace " + namespace + " is new, and " + workload.WithheldReason
+	}
 	if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok {
 		return diagnoser.ExplainMissingFunction(name)
 	}

@@ -43,7 +43,7 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 				byFunction[name] = append(byFunction[name], f.DriverWarnings...)
 			}
 		}
-		status.ConfigWarnings = listConfigWarnings(byFunction, a.jobs.ConfigWarnings())
+		status.ConfigWarnings = listConfigWarnings(a.workloads.NamespaceWarnings(), byFunction, a.jobs.ConfigWarnings())
 		status.Notes = a.statusNotes(ctx)
 		reportVanished(status, a.vanishedFunctions(ctx))
 		status.ServiceProblems = a.serviceProblems()
@@ -52,7 +52,7 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 }
 
 // listConfigWarnings lists the warnings in order of name, and only counts those beyond maxWarningBytes.
-func listConfigWarnings(byFunction, byJob map[string][]string) *wire.ConfigWarnings {
+func listConfigWarnings(byNamespace, byFunction, byJob map[string][]string) *wire.ConfigWarnings {
 	list, size := &wire.ConfigWarnings{}, 0
 	add := func(warning *wire.ConfigWarning) {
 		size += proto.Size(warning)
@@ -61,6 +61,14 @@ func listConfigWarnings(byFunction, byJob map[string][]string) *wire.ConfigWarni
 			return
 		}
 		list.Warnings = append(list.Warnings, warning)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byNamespace)) {
+		for _, text := range byNamespace[name] {
+			add(&wire.ConfigWarning{
+				Namespace: name,
+				Text:      text,
+			})
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byFunction)) {
 		for _, text := range byFunction[name] {

@@ -16,7 +16,7 @@ func TestConfigWarningsFitIntoABusMessage(t *testing.T) {
 	for i := range functionCount {
 		byFunction[fmt.Sprint("f", i)] = []string{"SlimFaas/ReplicaMin is unknown"}
 	}
-	list := listConfigWarnings(byFunction, map[string][]string{"backup": {"unknown"}})
+	list := listConfigWarnings(nil, byFunction, map[string][]string{"backup": {"unknown"}})
 	listed := len(list.GetWarnings())
 	if listed == 0 || listed+int(list.GetOmitted()) != functionCount+1 || proto.Size(list) > wire.MaxInlineRecord {
 		t.Errorf("%d listed and %d omitted in %d bytes", listed, list.GetOmitted(), proto.Size(list))

@@ -56,6 +56,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		WhatWouldChangeIt: st.describeNext(f),
 		Command:           f.Command,
 		Images:            f.Images,
+		Origins:           f.Origins,
 		Restarting:        st.restart.IsReplacing(),
 		WaitingFor:        concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls, st.describeGroupWait()),
 		Port:              describePort(f),

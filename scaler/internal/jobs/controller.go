@@ -66,7 +66,9 @@ type Options struct {
 	// PublishedJobs, if not nil, returns the namespace of each job that has addresses in the function table.
 	PublishedJobs func() map[string]string
 	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
-	PublishAddresses  func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
+	PublishAddresses func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
+	// IsWithheld, if not nil, reports whether the jobs of a namespace must be neither published nor run at the moment.
+	IsWithheld        func(namespace string) bool
 	UnavailableReason string // message for callers, with a remedy
 	// NamespacesTrustEachOther makes functions and runs of jobs internal callers of the jobs in every namespace.
 	NamespacesTrustEachOther bool
@@ -123,6 +125,7 @@ type leaderTerm struct {
 	publishedAddresses    map[string]runAddresses // last published, by job
 	binding               *wire.JobBinding        // nil unless jobs belong to namespaces
 	queueHasBinding       bool
+	withheldJobs          []string // sorted
 	requests              sync.WaitGroup
 	requestSlots          chan struct{}
 
@@ -188,6 +191,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		return 0, err
 	}
 	maps.DeleteFunc(observedRuns, isDeletedRun)
+	isWithheld := t.withhold(jobs, observedRuns)
 	if err := t.syncJobs(ctx, epoch, jobs, jobsVersion); err != nil {
 		return 0, err
 	}
@@ -209,6 +213,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		return 0, fmt.Errorf("read runs from the queue: %w", err)
 	}
 	t.adoptBinding(work)
+	work.Runs = slices.DeleteFunc(work.GetRuns(), func(run *wire.JobRun) bool { return isWithheld(run.GetJob()) })
 	records, cachedSpecs := map[string]*wire.JobRun{}, t.runSpecs
 	t.runSpecs = make(map[[16]byte]job.Run, len(work.GetRuns()))
 	for _, run := range work.GetRuns() {

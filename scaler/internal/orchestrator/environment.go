@@ -1,6 +1,7 @@
 package orchestrator
 
-// An Environment is a Kubernetes namespace with an annotated workload or CronJob. It is immutable.
+// An Environment is a Kubernetes namespace that is annotated, or has an annotated workload or CronJob. It is
+// immutable.
 type Environment struct {
 	Namespace string
 	// IsEnding is true once nothing in it is annotated. It then has only the pods from before, until they have ended.

@@ -82,6 +82,7 @@ const AnnotationFrozen = "slimfaas.io/frozen"
 type Workload struct {
 	Key               string // unique among all workloads; equal to Name if the driver's names are unique
 	Name              string
+	ObjectName        string // its name within its Kubernetes namespace; empty on other platforms
 	Namespace         string
 	Kind              string // Deployment or StatefulSet, as /status-function shows it
 	Annotations       map[string]string

@@ -65,7 +65,7 @@ func (r HostRules) refusalReason(namespace, host string) string {
 //
 // previousOwners and the result map entries (host names, with or without a path) to the functions that own them.
 // An owner keeps its entry, since otherwise any older function could take it. A free entry goes to the oldest
-// function that claims it.
+// function that claims it. Previews come after all other functions, even as owners.
 func (r HostRules) assignHosts(
 	functions map[string]*Function, previousOwners map[string]string,
 ) (owners map[string]string) {
@@ -79,7 +79,7 @@ func (r HostRules) assignHosts(
 			return reason
 		}
 		if owner := cmp.Or(owners[entry.String()], f.Name); owner != f.Name {
-			return "it belongs to " + owner + ", which had it first"
+			return "it belongs to " + owner + whyItOwns(functions[owner], f)
 		}
 		if namespace, isUsed := namespaceByHost[host]; isUsed && namespace != f.Namespace {
 			return "the namespace " + namespace + " uses " + host + ", and functions that share a host must be in one namespace"
@@ -87,10 +87,13 @@ func (r HostRules) assignHosts(
 		owners[entry.String()], namespaceByHost[host] = f.Name, f.Namespace
 		return ""
 	}
-	for _, f := range claimants {
-		for _, entry := range f.Spec.HostEntries() {
-			if previousOwners[entry.String()] == f.Name {
-				tryAssign(f, entry) // a refusal is reported below
+	// A refusal is reported below.
+	for _, turn := range []struct{ isPreview, onlyOwners bool }{{false, true}, {false, false}, {true, true}} {
+		for _, f := range claimants {
+			for _, entry := range f.Spec.HostEntries() {
+				if f.isInPreview() == turn.isPreview && (!turn.onlyOwners || previousOwners[entry.String()] == f.Name) {
+					tryAssign(f, entry)
+				}
 			}
 		}
 	}
@@ -115,6 +118,14 @@ func (r HostRules) assignHosts(
 		functions[f.Name] = &updated
 	}
 	return owners
+}
+
+// whyItOwns ends the sentence that tells a claimant who has a host name or port.
+func whyItOwns(owner, claimant *Function) string {
+	if claimant.isInPreview() && !owner.isInPreview() {
+		return ", which is no preview"
+	}
+	return ", which had it first"
 }
 
 // ignoredHosts returns the IgnoredHosts of winner after it has displaced loser, a workload of the same name. Edges

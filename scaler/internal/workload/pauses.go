@@ -25,8 +25,8 @@ func (s *Set) MarkPausesUnknown() {
 	s.snapshot = nil
 }
 
-// SetPauses takes the pauses from the operators' overrides (manual settings stored in the queue service), as
-// read at readAt. It ignores a read older than the last.
+// SetPauses takes the pauses and the recorded previews from the queue's overrides, as read at readAt.
+// It ignores a read older than the last.
 func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,6 +34,7 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 		return
 	}
 	s.pausesReadAt = readAt
+	s.setRecordedPreviews(overrides)
 	pausedAt := map[string]time.Time{}
 	for subject := range hold.ActivePauses(overrides) {
 		learnedAt, known := s.pauses.pausedAt[subject]

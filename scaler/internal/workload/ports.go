@@ -31,7 +31,7 @@ func (s *Set) InheritPorts(owners map[int]string) {
 // function keeps its other addresses. serviceRange is reserved for Kubernetes Services.
 //
 // previousOwners and the result map ports to the functions that own them. As with host names, an owner keeps its
-// port, and a free port goes to the oldest function that claims it.
+// port, and a free port goes to the oldest function that claims it. Previews come last here too.
 func assignPorts(
 	functions map[string]*Function, previousOwners map[int]string, serviceRange function.PortRanges,
 ) (owners map[int]string) {
@@ -48,7 +48,7 @@ func assignPorts(
 				continue
 			}
 			allowed[i] = append(allowed[i], port)
-			if owners[port.Port] == "" || previousOwners[port.Port] == f.Name {
+			if owner := functions[owners[port.Port]]; owner == nil || f.takesPortFrom(owner, previousOwners[port.Port]) {
 				owners[port.Port] = f.Name
 			}
 		}
@@ -57,7 +57,7 @@ func assignPorts(
 		for _, port := range allowed[i] {
 			switch owner := owners[port.Port]; {
 			case owner != f.Name:
-				f.refusePort(port, "it belongs to "+owner+", which had it first; choose another port")
+				f.refusePort(port, "it belongs to "+owner+whyItOwns(functions[owner], f)+"; choose another port")
 			case slices.ContainsFunc(f.Ports, func(p Port) bool { return p.Port == port.Port }):
 				f.refusePort(port, fmt.Sprintf("another Service has the edge port %d", port.Port))
 			default:
@@ -66,6 +66,14 @@ func assignPorts(
 		}
 	}
 	return owners
+}
+
+// takesPortFrom reports whether f takes precedence over an older function that claims the same port.
+func (f *Function) takesPortFrom(older *Function, previousOwner string) bool {
+	if f.isInPreview() != older.isInPreview() {
+		return older.isInPreview()
+	}
+	return f.Name == previousOwner
 }
 
 // claimedPorts returns the ports of SlimFaas/Listen, followed by those of the function's Services.

@@ -43,6 +43,10 @@ type Function struct {
 	TrustsOtherNamespaces bool
 	// CreatedAfterSync is true if it was created after this scaler's first sync.
 	CreatedAfterSync bool
+	// Origins says which values are its own, and which come from its Kubernetes Namespace.
+	Origins []function.Origin
+
+	namespaceSettings *function.Namespace // nil for workers
 }
 
 // createdAt returns the workload's creation time, or when it was first seen if the orchestrator gives none.
@@ -150,6 +154,7 @@ type Set struct {
 
 	pauses       pauseState
 	pausesReadAt time.Time
+	namespaces   namespaceState
 }
 
 var _ orchestrator.Sink = (*Set)(nil)
@@ -163,6 +168,7 @@ func New(now func() time.Time, log *slog.Logger) *Set {
 		deleted:        map[string]*Function{},
 		componentAlive: map[string]bool{},
 		helperFailures: map[string]string{},
+		namespaces:     namespaceState{changed: notify.NewSignal()},
 	}
 }
 
@@ -227,7 +233,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 		if fn.Namespace == s.Namespace {
 			snapshot.sharedNamespace = ""
 		}
-		if fn.ClaimedName != "" { // see PendingClaims
+		if fn.ClaimedName != "" || s.isWithheld(fn.Namespace) { // see PendingClaims and IsWithheld
 			continue
 		}
 		if fn.Alias != "" {
@@ -329,7 +335,11 @@ func (s *Set) WatchLost(err error) {
 
 // newFunction builds the Function for a workload. old is its previous value, or nil.
 func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Function {
-	fn := &Function{Workload: workload, TrustsOtherNamespaces: s.NamespacesTrustEachOther}
+	fn := &Function{
+		Workload:              workload,
+		TrustsOtherNamespaces: s.NamespacesTrustEachOther,
+		namespaceSettings:     s.namespaces.settingsOf(workload.Namespace),
+	}
 	if old != nil {
 		fn.FirstSeenAt = old.FirstSeenAt
 		fn.CreatedAfterSync = old.CreatedAfterSync
@@ -350,22 +360,27 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 		default:
 			fn.DeployedAt = old.DeployedAt
 		}
-		hasSameSpec := maps.Equal(old.Annotations, workload.Annotations) && old.AddedHost == workload.AddedHost
+		hasSameSpec := maps.Equal(old.Annotations, workload.Annotations) && old.AddedHost == workload.AddedHost &&
+			fn.hasSameNamespaceSettings(old)
 		if hasSameSpec && slices.Equal(old.Workload.SetupErrors, workload.SetupErrors) {
 			fn.Spec = old.Spec
 			fn.ConfigErrors = old.ConfigErrors
 			fn.Warnings = old.Warnings
+			fn.Origins = old.Origins
 			return fn
 		}
 	} else {
 		fn.FirstSeenAt, fn.CreatedAfterSync = s.now(), s.synced
 		fn.StartedUnseenAt = latestStart(workload.Replicas, fn.FirstSeenAt)
 	}
-	spec, problems := function.Parse(workload.Name, workload.Annotations)
+	own := fn.ownAnnotations()
+	merged, origins := fn.namespaceSettings.WithDefaults(own)
+	fn.Origins = origins
+	spec, problems := function.Parse(workload.Name, merged)
 	spec.SetAddedHost(workload.AddedHost, workload.Annotations)
 	fn.Spec = &spec
 	fn.ConfigErrors = slices.Concat(problems.Strings(), workload.SetupErrors)
-	fn.Warnings = function.Warnings(workload.Name, workload.Annotations)
+	fn.Warnings = function.Warnings(workload.Name, own) // those of a default are reported on the Namespace
 	for _, problem := range fn.ConfigErrors {
 		s.log.Error("invalid function configuration", "fn", workload.Name, "problem", problem)
 	}

@@ -18,6 +18,7 @@ metadata:
   {{- toYaml $metadata | nindent 2 }}
 rules:
   {{- $.rules | nindent 2 }}
+  {{- if eq $namespace "*" }}{{ with $.clusterRules }}{{ nindent 2 . }}{{ end }}{{ end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding

@@ -9,6 +9,10 @@
 - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list, watch]}
 {{- end }}
 {{- end }}
+{{- define "slimfaas.clusterRules" -}}
+# Annotations on Namespaces hold the defaults of their functions, and mark previews.
+- {apiGroups: [""], resources: [namespaces], verbs: [get, list, watch]}
+{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -17,7 +21,7 @@ metadata:
   labels: {{ include "slimfaas.labels" . }}
 automountServiceAccountToken: false
 {{- $rules := include "slimfaas.functionRules" . }}
-{{ include "slimfaas.scalerRoles" (dict "root" . "name" "slimfaas-scaler" "rules" $rules "labels" (include "slimfaas.labels" .)) }}
+{{ include "slimfaas.scalerRoles" (dict "root" . "name" "slimfaas-scaler" "rules" $rules "clusterRules" (include "slimfaas.clusterRules" .) "labels" (include "slimfaas.labels" .)) }}
 ---
 # In its own namespace, the scaler also keeps its Lease and watches the pods of SlimFaas.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -53,10 +53,11 @@ type Report struct {
 	Findings      []Finding
 	Functions     []string // a line about each function of a Compose file
 
-	isCompose      bool            // the current document is a Compose file
-	functionNames  map[string]bool // names of the objects that are annotated as functions
-	functionByPort map[int]string  // the first function that claims each port of SlimFaas/Listen
-	declarations   []declaration   // in the order of the file
+	isCompose       bool            // the current document is a Compose file
+	objectNamespace string          // of the current Kubernetes object
+	functionNames   map[string]bool // names of the objects that are annotated as functions
+	functionByPort  map[int]string  // the first function that claims each port of SlimFaas/Listen
+	declarations    []declaration   // in the order of the file
 	// missingFunctionWarnings has a warning for each set of SlimFaas annotations that lacks
 	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
 	// its pod template.
@@ -177,8 +178,13 @@ func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 		r.checkServiceForFunction(n)
 		return
 	}
+	if isNamespace(n) {
+		r.checkNamespace(n)
+		return
+	}
 	if nameNode := mappingValue(mappingValue(n, "metadata"), "name"); nameNode != nil {
 		name = nameNode.Value
+		r.objectNamespace = namespaceOf(n)
 	}
 	if n.Kind != yaml.MappingNode {
 		for _, child := range n.Content {
@@ -258,6 +264,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string, areKubernetesLabels
 			Text: "it has SlimFaas annotations but is not a function: " + reason,
 		})
 	}
+	annotations = r.withHosts(name, annotations)
 	problems, warnings := function.Review(strings.ToLower(name), annotations)
 	spec, _ := function.Parse(strings.ToLower(name), annotations)
 	r.checkPortClaims(n.Line, name, spec.Listen)

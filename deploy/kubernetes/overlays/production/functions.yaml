@@ -9,6 +9,8 @@ rules:
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
   # The scaler records Events on workloads, and lists them to learn why a StatefulSet gets no pods.
   - {apiGroups: [""], resources: [events], verbs: [list, create]}
+  # Annotations on Namespaces hold the defaults of their functions, and mark previews.
+  - {apiGroups: [""], resources: [namespaces], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

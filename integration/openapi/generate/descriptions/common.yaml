@@ -97,6 +97,7 @@ parameters:
     enum: [incr, decr, incrby, decrby, incrbyfloat]
     text: "`incr` and `decr` count by 1, and the others by the parameter `by`."
   name: {in: path, text: "A function name that workers registered. A trailing `*` matches any suffix."}
+  namespaceName: {in: path, text: "A Kubernetes namespace, as `GET /namespaces` lists it."}
   host: {in: path, text: "A host name or wildcard, as `GET /hosts` lists it."}
   file: {in: path, text: "The file's name, such as `style.css`."}
 

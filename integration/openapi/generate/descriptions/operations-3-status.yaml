@@ -182,6 +182,22 @@ sections:
     responses:
       200: {text: The host that was released., json: ReservedHost}
     problems: [conflict, unavailable, outcome-unknown]
+  - route: GET /namespaces
+    id: listNamespaces
+    summary: List namespaces
+    text: Lists the Kubernetes namespaces that have a function, a job or anything stored.
+    responses:
+      200: {text: "The namespaces, in alphabetical order.", json: "[]Namespace"}
+    problems: [unavailable]
+  - route: DELETE /namespaces/{namespaceName}
+    id: eraseNamespace
+    summary: Erase a namespace
+    text: >-
+      Erases all that a namespace has stored. One that has a function or a job gets 409, and so does that of SlimFaas.
+      If the request is interrupted, repeat it.
+    responses:
+      200: {text: What the namespace had stored., json: Namespace}
+    problems: [conflict, unavailable, outcome-unknown]
   - route: DELETE /names/{function}
     id: releaseName
     summary: Release a short name

@@ -331,6 +331,23 @@ schemas:
     fields:
       Released: False if no project had the name.
       Project: The project that has it now. If empty, the next such service gets it.
+  Namespace:
+    go: shared/procstatus.Namespace
+    text: What the queue stores for a Kubernetes namespace.
+    fields:
+      Name: The namespace's name.
+      Preview: True if it is erased after its deletion.
+      Functions: The number of its functions, including those of connected workers.
+      Jobs: The number of its jobs.
+      Calls: The number of unfinished async calls.
+      DeadLetters: The number of dead letters.
+      Streams: The number of its own streams, and of the shared ones to which it subscribes.
+      DataItems: The number of values, hashsets and files.
+      DataBytes: Their total size.
+      Schedules: The number of scheduled calls, and of job schedules that were added over HTTP.
+      Runs: The number of job runs, including finished ones.
+      WorkerNames: The number of worker names without a connected worker.
+      Overrides: The number of pauses and manual replica counts.
   ReservedHost:
     go: shared/procstatus.ReservedHost
     text: A host name under which the edge serves none of its own routes.

@@ -158,6 +158,7 @@ schemas:
       LastFailedStart: *failedStart
       AwaitsOpenCalls: True if open calls or connections delay a drain.
       Facts: The inputs to the decision.
+      Origins: Where the values come from that a Kubernetes Namespace can set, if it sets any.
       WhatWouldChangeIt: What would lead to a different decision.
       Command: The command line of a local process, without secrets.
       Images: The images of the function's containers.
@@ -253,6 +254,14 @@ schemas:
       LiveEdges: The edges that are reporting their load.
       QueueReadAgoMs: The age of the scaler's copy of the queue's state, in milliseconds, or null if it has none.
       RememberedDependsOn: The entries of `DependsOn` that only a replaced Compose container has named, if there are any.
+  Origin:
+    go: shared/function.Origin
+    text: The source of an annotation's value.
+    fields:
+      Annotation: The annotation's name.
+      Value: Its value.
+      From: "`Workload` or `Namespace`."
+      Skipped: Why the Namespace's default does not apply, if it does not.
   Override:
     go: shared/procstatus.Override
     text: A replica count that was set with `PUT /scale/{function}`.

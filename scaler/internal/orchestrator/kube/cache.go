@@ -56,10 +56,13 @@ type clusterCache struct {
 	claims           *addressClaims
 	namespacePods    namespacePods
 	environments     environments
-	admitsNamespace  map[workloadRef]bool      // the workloads for which mayAdmitNamespace is true
-	leavingUntil     map[workloadRef]time.Time // see tryDelayDeletion
-	deletedFunctions map[workloadRef]deletedFunction
-	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
+	// namespaces holds the Namespaces by name, if all are watched. See keepNamespacesIfForbidden.
+	namespaces          map[string]*orchestrator.Namespace
+	namespacesForbidden bool
+	admitsNamespace     map[workloadRef]bool      // the workloads for which mayAdmitNamespace is true
+	leavingUntil        map[workloadRef]time.Time // see tryDelayDeletion
+	deletedFunctions    map[workloadRef]deletedFunction
+	onMisannotated      func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }
 
 func newClusterCache(namespace string) *clusterCache {
@@ -84,6 +87,7 @@ func newClusterCache(namespace string) *clusterCache {
 		deletedFunctions:          map[workloadRef]deletedFunction{},
 		namespacePods:             namespacePods{},
 		environments:              environments{byNamespace: map[string]*environment{}},
+		namespaces:                map[string]*orchestrator.Namespace{},
 		admitsNamespace:           map[workloadRef]bool{},
 		leavingUntil:              map[workloadRef]time.Time{},
 	}
@@ -341,6 +345,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	w = orchestrator.Workload{
 		Key:                 r.key(),
 		Name:                cluster.functionName(r),
+		ObjectName:          r.name,
 		Namespace:           r.namespace,
 		Kind:                r.kind,
 		Annotations:         o.annotations,

@@ -106,6 +106,7 @@ func (cluster *clusterCache) buildEnvironment(namespace string, e *environment) 
 	built := &orchestrator.Environment{
 		Namespace:   namespace,
 		IsEnding:    len(e.declarers) == 0,
+		IsPreview:   cluster.isPreview(namespace),
 		AwaitedPods: map[string]*orchestrator.Identity{},
 	}
 	pods := cluster.namespacePods[namespace]

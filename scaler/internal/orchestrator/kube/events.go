@@ -63,16 +63,23 @@ func (l eventLimiter) prune(now time.Time) {
 
 // recordEvent queues an Event on a workload. It never blocks.
 func (d *Driver) recordEvent(o *workloadObject, eventType, reason, message string) {
+	d.recordEventOn(corev1.ObjectReference{
+		APIVersion: "apps/v1",
+		Kind:       o.kind,
+		Namespace:  o.namespace,
+		Name:       o.name,
+		UID:        types.UID(o.uid),
+	}, eventType, reason, message)
+}
+
+func (d *Driver) recordEventOn(object corev1.ObjectReference, eventType, reason, message string) {
 	now := metav1.Now()
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Namespace: o.namespace, Name: fmt.Sprintf("%s.%x", o.uid, now.UnixNano())},
-		InvolvedObject: corev1.ObjectReference{
-			APIVersion: "apps/v1",
-			Kind:       o.kind,
-			Namespace:  o.namespace,
-			Name:       o.name,
-			UID:        types.UID(o.uid),
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: object.Namespace,
+			Name:      fmt.Sprintf("%s.%x", object.UID, now.UnixNano()),
 		},
+		InvolvedObject:      object,
 		Type:                eventType,
 		Reason:              reason,
 		Message:             strings.ToValidUTF8(message[:min(len(message), maxEventMessageBytes)], ""),
@@ -85,7 +92,8 @@ func (d *Driver) recordEvent(o *workloadObject, eventType, reason, message strin
 	select {
 	case d.pendingEvents <- event:
 	default:
-		d.log.Debug("event dropped: too many are pending", "workload", o.key(), "reason", reason)
+		d.log.Debug("event dropped: too many are pending", "namespace", object.Namespace, "name", object.Name,
+			"reason", reason)
 	}
 }
 

@@ -109,6 +109,9 @@ func (d *Driver) repeatWarnings() {
 	for r := range d.cluster.workloads {
 		d.reportProblems(r)
 	}
+	for _, n := range d.cluster.namespaces {
+		d.reportNamespaceProblems(n)
+	}
 	for r := range d.cluster.replicaChanges {
 		d.activeWatch.publishWorkloads([]workloadRef{r})
 	}

@@ -37,7 +37,8 @@ func (d *Driver) reportProblems(r workloadRef) {
 		lastCheck = problemCheckState{}
 	}
 	if !maps.Equal(lastCheck.annotations, o.annotations) {
-		if problems := annotationProblems(d.cluster.functionName(r), o.annotations); problems != "" {
+		annotations := new(function.Namespace).WithHosts(r.name, r.namespace, o.annotations)
+		if problems := annotationProblems(d.cluster.functionName(r), annotations); problems != "" {
 			d.recordEvent(o, corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
 	}

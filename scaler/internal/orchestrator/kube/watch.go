@@ -157,6 +157,7 @@ func (s *watchSession) publishSnapshot() {
 	for _, component := range s.components {
 		components = append(components, component)
 	}
+	s.keepNamespacesIfForbidden()
 	s.sessionCache.inheritEnvironments(s.cluster)
 	s.cluster = s.sessionCache
 	s.claims.Store(s.cluster.claims)
@@ -176,6 +177,7 @@ func (s *watchSession) publishSnapshot() {
 	if sink, ok := s.sink.(orchestrator.DeletedWorkloadSink); ok {
 		sink.ResetDeletedWorkloads(s.cluster.recordDeletedWorkloads(time.Now()))
 	}
+	s.publishNamespaces()
 	s.sink.Reset(workloads, components)
 	s.routingChanged.Send()
 }

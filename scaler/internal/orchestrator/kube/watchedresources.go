@@ -108,6 +108,7 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 		}
 	}
 	resources = append(resources, d.cronJobResources()...)
+	resources = append(resources, d.namespaceResources()...)
 	if d.ownNamespace != "" {
 		resources = append(resources, d.ownPodsResource())
 	}

@@ -1,0 +1,168 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+var _ orchestrator.NamespaceLister = (*Driver)(nil)
+
+const kindNamespace = "Namespace"
+
+func (d *Driver) watchesAllNamespaces() bool { return d.namespaces[0] == "" }
+
+func (d *Driver) namespaceClient() resourceClient {
+	return resourceClient{
+		client:   d.client.core,
+		resource: "namespaces",
+	}
+}
+
+// namespaceResources returns the resource for Namespaces if all are watched. Only a ClusterRole can grant it.
+func (d *Driver) namespaceResources() []watchedResource {
+	if !d.watchesAllNamespaces() {
+		return nil
+	}
+	return []watchedResource{{
+		resourceClient:    d.namespaceClient(),
+		impactIfForbidden: "annotations on Namespaces are not read, and deleted previews are not erased",
+		exampleObject:     &corev1.Namespace{},
+		trim:              trimNamespace,
+		put: func(s *watchSession, o any) []workloadRef {
+			s.putNamespace(s.toNamespace(o.(*corev1.Namespace)))
+			return nil
+		},
+		remove: func(s *watchSession, _, name string) []workloadRef {
+			s.removeNamespace(name)
+			return nil
+		},
+		onForbidden: func(s *watchSession, _ string) { s.sessionCache.namespacesForbidden = true },
+	}}
+}
+
+func trimNamespace(object any) (any, error) {
+	if n, ok := object.(*corev1.Namespace); ok {
+		maps.DeleteFunc(n.Annotations, func(key, _ string) bool { return !function.IsSlimFaasKey(key) })
+		n.Labels = nil
+		n.Status = corev1.NamespaceStatus{}
+	}
+	return trimMeta(object)
+}
+
+func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
+	n := &orchestrator.Namespace{
+		Name:        object.Name,
+		UID:         string(object.UID),
+		CreatedAt:   object.CreationTimestamp.Time,
+		IsAnnotated: slices.ContainsFunc(slices.Collect(maps.Keys(object.Annotations)), function.IsSlimFaasKey),
+	}
+	if n.IsAnnotated {
+		n.Settings = function.ParseNamespace(object.Annotations)
+	}
+	if n.Settings.IsPreview && n.Name == d.ownNamespace {
+		n.Settings.IsPreview = false
+		n.Settings.Warnings = append(n.Settings.Warnings,
+			function.AnnotationPreview+" is ignored, because SlimFaas runs in this namespace")
+	}
+	return n
+}
+
+// putNamespace stores a Namespace and publishes it if it has changed. The caller holds mu.
+func (s *watchSession) putNamespace(n *orchestrator.Namespace) {
+	cluster := s.sessionCache
+	if reflect.DeepEqual(cluster.namespaces[n.Name], n) {
+		return
+	}
+	cluster.namespaces[n.Name] = n
+	cluster.setDeclarer(workloadRef{n.Name, kindNamespace, n.Name}, n.IsAnnotated)
+	cluster.invalidateEnvironment(n.Name)
+	if !s.snapshotDelivered {
+		return
+	}
+	s.reportNamespaceProblems(n)
+	if sink, ok := s.sink.(orchestrator.NamespaceSink); ok {
+		sink.NamespaceChanged(n)
+	}
+}
+
+// removeNamespace is the inverse of putNamespace.
+func (s *watchSession) removeNamespace(name string) {
+	delete(s.sessionCache.namespaces, name)
+	s.sessionCache.setDeclarer(workloadRef{name, kindNamespace, name}, false)
+	if sink, ok := s.sink.(orchestrator.NamespaceSink); ok && s.snapshotDelivered {
+		sink.NamespaceDeleted(name)
+	}
+}
+
+// keepNamespacesIfForbidden gives a new session's cache the last known Namespaces if it may not read them. Production
+// then keeps its defaults, and previews keep their host names. The caller holds mu.
+func (s *watchSession) keepNamespacesIfForbidden() {
+	if !s.sessionCache.namespacesForbidden || s.cluster == nil {
+		return
+	}
+	for _, n := range s.cluster.namespaces {
+		s.putNamespace(n)
+	}
+}
+
+// publishNamespaces sends the sink the Namespaces of a complete listing. The caller holds mu.
+func (s *watchSession) publishNamespaces() {
+	sink, ok := s.sink.(orchestrator.NamespaceSink)
+	if !ok || !s.watchesAllNamespaces() {
+		return
+	}
+	sink.ResetNamespaces(maps.Clone(s.cluster.namespaces), !s.cluster.namespacesForbidden)
+}
+
+// reportNamespaceProblems records a warning Event for a Namespace's mistakes, if this scaler is the leader. The caller
+// holds mu.
+func (d *Driver) reportNamespaceProblems(n *orchestrator.Namespace) {
+	mistakes := n.Settings.Mistakes()
+	if d.lastProblemCheck == nil || len(mistakes) == 0 {
+		return
+	}
+	d.recordEventOn(corev1.ObjectReference{
+		APIVersion: "v1",
+		Kind:       kindNamespace,
+		Namespace:  n.Name, // so that `kubectl -n NAME get events` shows it
+		Name:       n.Name,
+		UID:        types.UID(n.UID),
+	}, corev1.EventTypeWarning, reasonInvalidAnnotations, strings.Join(mistakes, "; "))
+}
+
+// isPreview reports whether a namespace is a preview.
+func (cluster *clusterCache) isPreview(namespace string) bool {
+	n := cluster.namespaces[namespace]
+	return n != nil && n.Settings.IsPreview
+}
+
+// ListNamespaces implements orchestrator.NamespaceLister. A list without a resource version and a limit is complete,
+// and is never served from a stale cache.
+func (d *Driver) ListNamespaces(ctx context.Context) (map[string]*orchestrator.Namespace, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var list corev1.NamespaceList
+	if err := d.namespaceClient().request(metav1.ListOptions{}).Do(ctx).Into(&list); err != nil {
+		return nil, fmt.Errorf("list namespaces: %w", err)
+	}
+	byName := make(map[string]*orchestrator.Namespace, len(list.Items))
+	for i := range list.Items {
+		byName[list.Items[i].Name] = d.toNamespace(&list.Items[i])
+	}
+	if list.Continue != "" || byName[d.ownNamespace] == nil {
+		return nil, fmt.Errorf("list namespaces: the response is incomplete: it has %d, and should have %s",
+			len(byName), d.ownNamespace)
+	}
+	return byName, nil
+}
