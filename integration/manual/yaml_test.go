@@ -63,8 +63,8 @@ var (
 	}
 )
 
-// completeExample puts a bare list of annotations into a local manifest, or into a Service if that is where they
-// belong. It returns any other example as it is.
+// completeExample puts a bare list of annotations into a local manifest, or into a Service or Namespace if that is
+// where they belong. It returns any other example as it is.
 func completeExample(text string) string {
 	if !bareAnnotationsPattern.MatchString(text) {
 		return text
@@ -72,6 +72,9 @@ func completeExample(text string) string {
 	if strings.HasPrefix(text, "SlimFaas/TargetFunction:") {
 		return "apiVersion: v1\nkind: Service\nspec: {ports: [{name: http, port: 80}]}\n" +
 			"metadata:\n  name: shop\n  annotations:\n    " + text
+	}
+	if strings.HasPrefix(text, "SlimFaas/Preview:") {
+		return "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: pr-7\n  annotations:\n    " + text
 	}
 	for _, pair := range dependentAnnotations {
 		if required, _, _ := strings.Cut(pair[1], " "); strings.Contains(text, pair[0]) && !strings.Contains(text, required) {

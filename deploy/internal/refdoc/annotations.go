@@ -30,7 +30,7 @@ func checkAnnotations(p page, code *inventory) error {
 		for _, e := range s.Entries {
 			described = append(described, e.Name)
 			errs = append(errs, e.checkComplete())
-			if s.ForServices {
+			if s.ForOtherObjects {
 				continue
 			}
 			errs = append(errs, checkValues(e, parse))

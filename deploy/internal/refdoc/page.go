@@ -24,9 +24,9 @@ type section struct {
 	Title   string `yaml:"title"`
 	Intro   string `yaml:"intro"`
 	ForJobs bool   `yaml:"forJobs"` // the entries are annotations of a job, not of a function
-	// ForServices means that the entries are annotations of a Kubernetes Service, which have no parser.
-	ForServices bool    `yaml:"forServices"`
-	Entries     []entry `yaml:"entries"`
+	// ForOtherObjects means that the entries are annotations of a Kubernetes Service or Namespace, not of a workload.
+	ForOtherObjects bool    `yaml:"forOtherObjects"`
+	Entries         []entry `yaml:"entries"`
 }
 
 // entry describes an annotation, a field of a JSON annotation, or a manifest key.
