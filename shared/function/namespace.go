@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// AnnotationPreview, set to "true" on a Kubernetes Namespace, declares it a preview.
+// AnnotationPreview declares a Kubernetes Namespace a preview, if it is "true".
 const AnnotationPreview = "SlimFaas/Preview"
 
 // defaultKeys are the annotations that a Namespace passes on to its functions. None of them opens access. The idle

@@ -44,7 +44,8 @@ func newView(m *fsm.Machine, names *naming.Resolver, records []*table.Entry, now
 		records:   records,
 		nowUnixMs: nowUnixMs,
 	}
-	v.sharesWorkers = slices.ContainsFunc(records, func(e *table.Entry) bool { return e.Record.GetTrustsOtherNamespaces() })
+	trustsOthers := func(e *table.Entry) bool { return e.Record.GetTrustsOtherNamespaces() }
+	v.sharesWorkers = slices.ContainsFunc(records, trustsOthers)
 	if catalog := v.jobs.Config(); catalog != nil && !catalog.GetNamespacesApart() {
 		v.sharesWorkers = true
 	}
