@@ -34,6 +34,7 @@ func TestResponsesMatchDocument(t *testing.T) {
 	s.exerciseStatus()
 	s.exerciseInspection()
 	s.exerciseDashboardStream()
+	s.exerciseNamespaces()
 	s.exerciseControl()
 	s.exerciseWithoutScaler()
 	s.exerciseHosts()
@@ -227,6 +228,13 @@ func (s *stack) exerciseWorkers() {
 	s.expect(409, "DELETE /workers/billing")
 	s.expect(404, "DELETE /workers/unknown")
 	s.expect(200, "DELETE /workers/bill*")
+}
+
+func (s *stack) exerciseNamespaces() {
+	s.expect(200, "POST /data/sets/seeded?namespace=old")
+	s.expectText(`"Name":"old"`, "GET /namespaces")
+	s.expect(200, "DELETE /namespaces/old")
+	s.expect(404, "DELETE /namespaces/old")
 }
 
 func (s *stack) exerciseStatus() {
