@@ -23,7 +23,7 @@ func helmInstall(t *testing.T, chart string, values ...string) {
 	t.Helper()
 	args := []string{
 		"upgrade", "--install", "slimfaas", chart, "-n", chartNamespace, "--create-namespace", "--wait", "--timeout=5m",
-		"--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "--set=watchNamespaces={*},jobs=true,nodePort=30087",
+		"--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "--set=watchNamespaces={*},jobs=true,nodePort=30089",
 	}
 	for _, value := range values {
 		args = append(args, "--set="+value)
@@ -31,7 +31,7 @@ func helmInstall(t *testing.T, chart string, values ...string) {
 	if out, err := exec.CommandContext(t.Context(), "helm", args...).CombinedOutput(); err != nil {
 		t.Fatalf("helm %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	t.Setenv("SLIMFAAS_URL_E2E", "http://10.244.0.1:30087")
+	t.Setenv("SLIMFAAS_URL_E2E", "http://10.244.0.1:30089")
 }
 
 // prepareEnvironments skips a test that cannot run, and arranges for the removal of its installation and namespaces.
