@@ -37,6 +37,9 @@ type Rules struct {
 	OwnIsEnvironment bool
 	// Previews lists, sorted, the namespaces that an outside caller's short name never means.
 	Previews []string
+	// Environments lists, sorted, the other environments. A deleted one is missing, though its streams and workers' names
+	// may remain.
+	Environments []string
 }
 
 // RulesOf decodes the record named RulesRecord, which may be nil or deleted.
@@ -51,6 +54,7 @@ func RulesOf(record *wire.FunctionRecord) Rules {
 		Default:          rules.GetDefaultNamespace(),
 		OwnIsEnvironment: rules.GetOwnIsEnvironment(),
 		Previews:         rules.GetPreviews(),
+		Environments:     rules.GetEnvironments(),
 	}
 }
 
@@ -102,6 +106,10 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	if kind == Published && len(eligible) > 1 {
 		eligible = slices.DeleteFunc(eligible, func(ns string) bool { return ns == shared })
 	}
+	existing := slices.DeleteFunc(slices.Clone(eligible), func(ns string) bool {
+		_, exists := slices.BinarySearch(r.Environments, ns)
+		return !exists
+	})
 	switch {
 	case slices.Contains(eligible, r.DefaultNamespace()):
 		return r.DefaultNamespace(), nil
@@ -109,6 +117,8 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 		return shared, nil
 	case len(eligible) == 1:
 		return eligible[0], nil
+	case len(existing) == 1: // what a deleted namespace has left makes nothing ambiguous
+		return existing[0], nil
 	case len(eligible) == 0:
 		return "", nil
 	}

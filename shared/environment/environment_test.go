@@ -8,7 +8,7 @@ import (
 )
 
 func TestResolve(t *testing.T) {
-	shared := Rules{AreApart: true, Own: "system", Previews: []string{"pr-1"}}
+	shared := Rules{AreApart: true, Own: "system", Previews: []string{"pr-1"}, Environments: []string{"prod", "staging"}}
 	inProduction := Rules{AreApart: true, Own: "prod", OwnIsEnvironment: true}
 	withDefault := shared
 	withDefault.Default = "prod"
@@ -33,6 +33,8 @@ func TestResolve(t *testing.T) {
 		{"outside, SlimFaas's own unless set", inProduction, Published, "", "staging prod", "prod"},
 		{"outside, the only one", withDefault, Called, "", "staging staging", "staging"},
 		{"outside, several", shared, Called, "", "staging prod staging", "prod staging"},
+		{"outside, not what a deleted namespace has left", shared, Published, "", "deleted prod", "prod"},
+		{"outside, a deleted namespace that may return", shared, Published, "", "deleted", "deleted"},
 		{"outside, never a preview", shared, Called, "", "pr-1", ""},
 		{"outside, a preview makes nothing ambiguous", shared, Called, "", "pr-1 prod", "prod"},
 		{"outside, a shared job", shared, Called, "", "prod system", "system"},

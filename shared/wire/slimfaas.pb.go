@@ -7206,6 +7206,7 @@ type NamespaceRules struct {
 	OwnIsEnvironment bool                   `protobuf:"varint,2,opt,name=own_is_environment,json=ownIsEnvironment,proto3" json:"own_is_environment,omitempty"`
 	Previews         []string               `protobuf:"bytes,3,rep,name=previews,proto3" json:"previews,omitempty"`
 	AreJoined        bool                   `protobuf:"varint,4,opt,name=are_joined,json=areJoined,proto3" json:"are_joined,omitempty"` // one namespace is watched, or all trust each other
+	Environments     []string               `protobuf:"bytes,5,rep,name=environments,proto3" json:"environments,omitempty"`             // without the previews
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -7266,6 +7267,13 @@ func (x *NamespaceRules) GetAreJoined() bool {
 		return x.AreJoined
 	}
 	return false
+}
+
+func (x *NamespaceRules) GetEnvironments() []string {
+	if x != nil {
+		return x.Environments
+	}
+	return nil
 }
 
 // FailedStart describes a start after which a replica did not take calls.
@@ -12026,13 +12034,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"stopped_by\x18\x9b\x01 \x01(\tR\tstoppedBy\x12,\n" +
 	"\x12stopped_at_unix_ms\x18\x9c\x01 \x01(\x03R\x0fstoppedAtUnixMs\x12\"\n" +
 	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\x12E\n" +
-	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\"\xa6\x01\n" +
+	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\"\xca\x01\n" +
 	"\x0eNamespaceRules\x12+\n" +
 	"\x11default_namespace\x18\x01 \x01(\tR\x10defaultNamespace\x12,\n" +
 	"\x12own_is_environment\x18\x02 \x01(\bR\x10ownIsEnvironment\x12\x1a\n" +
 	"\bpreviews\x18\x03 \x03(\tR\bpreviews\x12\x1d\n" +
 	"\n" +
-	"are_joined\x18\x04 \x01(\bR\tareJoined\"Y\n" +
+	"are_joined\x18\x04 \x01(\bR\tareJoined\x12\"\n" +
+	"\fenvironments\x18\x05 \x03(\tR\fenvironments\"Y\n" +
 	"\vFailedStart\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1c\n" +

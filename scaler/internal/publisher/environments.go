@@ -35,12 +35,15 @@ func (p *Publisher) SetEnvironments(
 	for namespace, e := range after {
 		if e.IsPreview {
 			rules.Previews = append(rules.Previews, namespace)
+		} else if !e.IsEnding {
+			rules.Environments = append(rules.Environments, namespace)
 		}
 		if namespace == p.OwnNamespace {
 			rules.OwnIsEnvironment = !e.IsEnding
 		}
 	}
 	slices.Sort(rules.GetPreviews())
+	slices.Sort(rules.GetEnvironments())
 	set(&wire.FunctionRecord{Name: environment.RulesRecord, Specification: untrustedSpec, NamespaceRules: rules})
 	for namespace, e := range after {
 		if e != before[namespace] {

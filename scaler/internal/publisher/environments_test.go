@@ -34,6 +34,7 @@ func TestEnvironmentsArePublishedWhenTheyChange(t *testing.T) {
 		Default:          "prod",
 		OwnIsEnvironment: true,
 		Previews:         []string{"pr-1"},
+		Environments:     []string{"own"},
 	}
 	if got := p.NamespaceRules(); !reflect.DeepEqual(got, wantRules) {
 		t.Errorf("rules = %+v, want %+v", got, wantRules)
