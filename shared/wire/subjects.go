@@ -33,8 +33,9 @@ const (
 	// losses.
 	SubjectLoad = "slimfaas.load"
 	// SubjectLoadRequest carries an edge's request for full load reports from the other edges, when its dashboard
-	// is opened or its health issues are requested. If it is lost, the edge asks again or waits for the next
-	// full report. A metrics scrape asks only for direct replies about some functions; see LoadAsk.
+	// is opened or its health issues are requested, and the leading scaler's when it lacks one. If it is lost, the
+	// sender asks again or waits for the next full report. A metrics scrape asks only for direct replies about some
+	// functions; see LoadAsk.
 	SubjectLoadRequest = "slimfaas.load.ask"
 	// SubjectAttempts carries an edge's request for the other edges' recent attempts to deliver async calls.
 	// After a loss, an operator sees an incomplete history.

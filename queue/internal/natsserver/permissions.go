@@ -47,7 +47,7 @@ var subjectRules = []subjectRule{
 	{wire.SubjectDigest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}}, // a function table summary
 	{wire.SubjectDigestRequest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
 	{wire.SubjectLoad, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
-	{wire.SubjectLoadRequest, []Role{RoleEdge}, []Role{RoleEdge}},
+	{wire.SubjectLoadRequest, []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
 	{wire.SubjectAttempts, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectDemand, []Role{RoleQueue}, []Role{RoleScaler}},
 	{wire.SubjectCoordinationChanged, []Role{RoleQueue}, []Role{RoleScaler}}, // a replica override or a lock has changed

@@ -254,6 +254,7 @@ func (a *App) newController(mayHaveDemand notify.Signal) *controller.Controller 
 		},
 		VanishedEdgeGracePeriod: a.VanishedEdgeGracePeriod,
 		MayHaveQueuedCalls:      mayHaveDemand,
+		NewStackEdges:           a.NewStackEdges,
 	})
 }
 

@@ -48,6 +48,7 @@ type Sleep struct {
 	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"Maximum time that WebSockets, event streams, TCP connections and unresponsive edges may delay a sleep, a switch in an exclusive group, or a restart of all replicas at once. If it is set explicitly, it also limits the requests in those drains. 0 means no limit."`
 	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"Maximum time that a replica gets to finish its requests before it is stopped. For a pause, a rolling restart or a scale-in by an operator, it also limits open connections. When the autoscaler removes a replica, it limits only WebSockets and other upgraded connections. 0 means no limit."`
 	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long scale-down is suspended for all functions after an edge disappears, because it may still have calls in flight. The wait ends early if the orchestrator confirms that the edge has stopped. 0 disables the wait."`
+	NewStackEdges           int           `env:"NEW_STACK_EDGES" doc:"Set by the local supervisor to the number of edges, when it first starts the only scaler of a stack. That scaler may scale down once they have all reported, without the 5 seconds that any other new leader waits. Do not set it yourself."`
 
 	idleDrainIsExplicit, manualDrainIsExplicit bool
 }

@@ -121,6 +121,9 @@ type Options struct {
 	// VanishedEdgeGracePeriod is how long nothing scales down after an edge's session expired without a clean
 	// shutdown, because that edge may still have calls in progress.
 	VanishedEdgeGracePeriod time.Duration
+	// NewStackEdges is the number of edges that were started together with this scaler, if it is the first and only
+	// one of its installation. Otherwise it is 0.
+	NewStackEdges int
 }
 
 // Controller acts as the leader for one term at a time. It is safe for concurrent use.

@@ -51,7 +51,7 @@ func (t *leaderTerm) advanceDrain(
 	// A restart with a timeout must not let in calls that it would cut. It holds them through the short wait of a new
 	// leader. Other blockers can last, so the replicas go on serving, and the timeout waits too.
 	isTimedRestart := st.restart.IsActive() && st.operatorTimeout != nil
-	beginsWhileBlocked := isTimedRestart && now.Before(t.startedAt.Add(newLeaderScaleDownDelay))
+	beginsWhileBlocked := isTimedRestart && t.isInNewLeaderDelay(now)
 	if isTimedRestart && !beginsWhileBlocked && st.drain == nil && scaleDownBlocker != "" {
 		st.operatorTimeout.blockedAt = now
 	}

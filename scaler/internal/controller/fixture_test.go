@@ -36,6 +36,7 @@ type fixture struct {
 	edges        []*fakeEdge
 	// blockJobRecords, if set, blocks the leader in announcing a job's record until the channel is closed.
 	blockJobRecords chan struct{}
+	onLoadRequest   func() // if nil, the leader's requests for load reports are lost
 
 	mu          sync.Mutex
 	records     []*wire.FunctionRecord
@@ -225,6 +226,10 @@ func (b fakeBus) Publish(subject string, message proto.Message) error {
 		fx.mu.Lock()
 		fx.digests = append(fx.digests, m)
 		fx.mu.Unlock()
+	case *wire.LoadAsk:
+		if fx.onLoadRequest != nil {
+			fx.onLoadRequest()
+		}
 	default:
 		fx.t.Errorf("published on %s: %T", subject, m)
 	}

@@ -165,7 +165,7 @@ func newQueueState(snapshot queueSnapshot) queueState {
 // scaleDownBlocker returns why no function may scale down now, or "" if scaling down is allowed.
 func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapshot) string {
 	switch {
-	case now.Before(t.startedAt.Add(newLeaderScaleDownDelay)):
+	case t.isInNewLeaderDelay(now):
 		return fmt.Sprintf("the first %s after a leader change, in which nothing scales down", newLeaderScaleDownDelay)
 	case t.queueState.readAt.IsZero():
 		return "the activity history has not been loaded yet"
@@ -176,6 +176,29 @@ func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapsho
 	case !t.QueueDemand.HasFullReport():
 		return "the queue has not reported its backlog"
 	}
+	if missing := t.missingLoadReport(now); missing != "" {
+		return missing
+	}
+	for name, expiredAt := range t.queueState.edgeExpiredAt {
+		if alive, known := workloads.ComponentAlive[name]; known && !alive {
+			continue // the orchestrator reports the edge dead, so the edge has no calls under way
+		}
+		if now.Before(expiredAt.Add(t.VanishedEdgeGracePeriod)) {
+			return name + " disappeared and may still have calls in flight"
+		}
+	}
+	return ""
+}
+
+// isInNewLeaderDelay reports whether the leader is still waiting for edges that it may not know yet. The first leader
+// of a new stack knows them all once they have sessions.
+func (t *leaderTerm) isInNewLeaderDelay(now time.Time) bool {
+	knowsAllEdges := !t.followsLeader && t.NewStackEdges > 0 && len(t.queueState.liveEdges) >= t.NewStackEdges
+	return !knowsAllEdges && now.Before(t.startedAt.Add(newLeaderScaleDownDelay))
+}
+
+// missingLoadReport describes a live edge whose current load is unknown, or returns "" if there is none.
+func (t *leaderTerm) missingLoadReport(now time.Time) string {
 	reports := map[demand.Edge]demand.EdgeStatus{}
 	for _, report := range t.EdgeLoads.Edges() {
 		reports[report.Edge] = report
@@ -191,13 +214,15 @@ func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapsho
 			return edge.Name + " has stopped reporting its load"
 		}
 	}
-	for name, expiredAt := range t.queueState.edgeExpiredAt {
-		if alive, known := workloads.ComponentAlive[name]; known && !alive {
-			continue // the orchestrator reports the edge dead, so the edge has no calls under way
-		}
-		if now.Before(expiredAt.Add(t.VanishedEdgeGracePeriod)) {
-			return name + " disappeared and may still have calls in flight"
-		}
-	}
 	return ""
+}
+
+// requestMissingLoadReports asks the edges for full reports if one is missing, at most once per wire.ReportInterval.
+// The next periodic one may be 5 s away.
+func (t *leaderTerm) requestMissingLoadReports(now time.Time) {
+	if now.Sub(t.loadRequestedAt) < wire.ReportInterval || t.isInNewLeaderDelay(now) || t.missingLoadReport(now) == "" {
+		return
+	}
+	t.loadRequestedAt = now
+	_ = t.Bus.Publish(wire.SubjectLoadRequest, &wire.LoadAsk{}) // a later pass repeats it
 }

@@ -100,6 +100,7 @@ func (t *leaderTerm) reconcile(
 		t.updateWakeLoop(now, fn, st, action)
 		if scaleDownBlocker != "" && st.waitingFor == scaleDownBlocker {
 			nextPassAt = earliestAfter(nextPassAt, now.Add(scaleDownRecheckInterval), now)
+			t.requestMissingLoadReports(now)
 		}
 		if record := t.updateRecord(fn, st); record != nil {
 			records = append(records, record)

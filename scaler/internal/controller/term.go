@@ -36,6 +36,7 @@ type leaderTerm struct {
 	lastWorkerSpec []byte
 
 	idleChecksInFlight int
+	loadRequestedAt    time.Time // see requestMissingLoadReports
 
 	inheritedKeepAwake bool // the previous leader kept every function awake
 	followsLeader      bool // an earlier leader has published a function table

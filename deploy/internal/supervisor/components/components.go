@@ -104,20 +104,28 @@ func (s *Set) Start(starter restarter.Starter, abortStart func(error)) {
 		s.queueRestarters = append(s.queueRestarters, s.startComponent(s.plan.queueSpec(i), queueGracePeriod))
 	}
 	for i := range c.Scalers {
-		s.scalerRestarters = append(s.scalerRestarters, s.startComponent(s.plan.scalerSpec(i), scalerGracePeriod))
+		scaler := s.startComponent(s.plan.scalerSpec(i), scalerGracePeriod, s.plan.firstScalerEnv()...)
+		s.scalerRestarters = append(s.scalerRestarters, scaler)
 	}
 	for i := range c.Edges {
 		s.edgeRestarters = append(s.edgeRestarters, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGracePeriod()))
 	}
 }
 
-// startComponent starts a component and keeps it running.
-func (s *Set) startComponent(spec process.Spec, gracePeriod time.Duration) *restarter.Restarter {
+// startComponent starts a component and keeps it running. Restarts do not get the NAME=value lines of firstStartEnv.
+func (s *Set) startComponent(
+	spec process.Spec, gracePeriod time.Duration, firstStartEnv ...string,
+) *restarter.Restarter {
 	spec.GracePeriod = gracePeriod
 	config := restarter.Config{
-		Name:      spec.Name,
-		BuildSpec: func() (process.Spec, error) { return spec, nil },
-		Policy:    manifest.RestartAlways,
+		Name: spec.Name,
+		BuildSpec: func() (process.Spec, error) {
+			next := spec
+			next.Env = slices.Concat(spec.Env, firstStartEnv)
+			firstStartEnv = nil
+			return next, nil
+		},
+		Policy: manifest.RestartAlways,
 	}
 	if s.opts.DockerDriverDir == "" {
 		config.OnFailure = s.startupMonitor.recordFailure

@@ -238,6 +238,15 @@ func (p launchPlan) scalerSpec(i int) process.Spec {
 	return p.componentSpec(name, "scaler", nil, overrides)
 }
 
+// firstScalerEnv tells the only scaler of a stack that no leader came before it. Containers outlive the stack, so on
+// Docker the scaler takes over from an earlier one.
+func (p launchPlan) firstScalerEnv() []string {
+	if p.cluster.Scalers > 1 || p.dockerDriverDir != "" {
+		return nil
+	}
+	return []string{"SCALER_NEW_STACK_EDGES=" + strconv.Itoa(p.cluster.Edges)}
+}
+
 // componentSpec builds the spec of a component. In increasing precedence, its environment consists of
 // defaults, the inherited variables, and overrides.
 func (p launchPlan) componentSpec(name, program string, defaults, overrides map[string]string) process.Spec {
