@@ -110,6 +110,16 @@ func (s *Set) Start(starter restarter.Starter, abortStart func(error)) {
 	for i := range c.Edges {
 		s.edgeRestarters = append(s.edgeRestarters, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGracePeriod()))
 	}
+	s.edges.listeners.follow(s.runningEdgePIDs)
+}
+
+func (s *Set) runningEdgePIDs() (pids []int) {
+	for _, edge := range s.edgeRestarters {
+		if running := edge.Running(); running != nil {
+			pids = append(pids, running.PID)
+		}
+	}
+	return pids
 }
 
 // startComponent starts a component and keeps it running. Restarts do not get the NAME=value lines of firstStartEnv.

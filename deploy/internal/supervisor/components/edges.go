@@ -8,12 +8,10 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -34,6 +32,7 @@ type Edges struct {
 	lifetimeCtx context.Context // done when the stack begins to stop
 	ready       chan struct{}   // closed once the stack can serve calls
 	log         *slog.Logger
+	listeners   edgeListeners
 }
 
 // URL returns the public URL of the first edge.
@@ -189,13 +188,6 @@ func (e *Edges) ReloadProjects(ctx context.Context) (portErrors map[int]string, 
 
 // HoldsPort reports whether an edge of this stack listens on port.
 func (e *Edges) HoldsPort(port int) bool {
-	sockets, _ := ports.ListListenersCached(0) // after an error, no port is known to be held
-	return slices.ContainsFunc(sockets, func(socket ports.Socket) bool {
-		if socket.Port != port {
-			return false
-		}
-		pid, _ := ports.FindOwner(socket)
-		stateDir, name := process.ReadMark(pid)
-		return stateDir == e.plan.stateDir.Root && strings.HasPrefix(name, "edge-")
-	})
+	sockets, _ := ports.ListListeners() // after an error, no port is known to be held
+	return e.listeners.holdsPort(port, sockets)
 }
