@@ -171,6 +171,18 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
+// indexMapping returns the mappingValue of each key, for a mapping in which many keys are looked up.
+func indexMapping(n *yaml.Node) map[string]*yaml.Node {
+	if n == nil || n.Kind != yaml.MappingNode {
+		return nil
+	}
+	values := make(map[string]*yaml.Node, len(n.Content)/2)
+	for i := len(n.Content) - 2; i >= 0; i -= 2 { // of repeated keys, the first takes precedence
+		values[n.Content[i].Value] = n.Content[i+1]
+	}
+	return values
+}
+
 // checkNestedAnnotations checks all annotations and labels below n. name is the name of the enclosing object,
 // or "" if there is none, in which case findings use the placeholder name "function".
 func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {

@@ -78,7 +78,7 @@ func (r *Report) checkComposeDependsOn(p *composeProject) {
 		dependent := p.services[name]
 		isManaged := dependent.Spec != nil || job.IsJob(p.labels(name)) ||
 			function.IsSlimFaasImage(p.field(name, "image").Value)
-		if isManaged || dependent.IsOneShot || isOneOffService(mappingValue(mappingValue(p.root, "services"), name)) {
+		if isManaged || dependent.IsOneShot || isOneOffService(p.nodes[name]) {
 			continue
 		}
 		dependsOn := p.field(name, "depends_on")

@@ -159,8 +159,9 @@ func copyLines(n, written *yaml.Node, parentLine int) {
 		return
 	}
 	pairs := slices.Collect(slices.Chunk(n.Content, 2))
+	writtenValues := indexMapping(written)
 	for _, pair := range pairs {
-		copyLines(pair[1], mappingValue(written, pair[0].Value), n.Line)
+		copyLines(pair[1], writtenValues[pair[0].Value], n.Line)
 	}
 	slices.SortStableFunc(pairs, func(a, b []*yaml.Node) int { return a[1].Line - b[1].Line })
 	n.Content = slices.Concat(pairs...)

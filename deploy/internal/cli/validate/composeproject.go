@@ -25,6 +25,9 @@ type composeProject struct {
 	root     *yaml.Node
 	services map[string]function.ComposeService
 	added    map[string][]string // what depends_on adds to each label
+
+	nodes          map[string]*yaml.Node // by service
+	sharedNetworks map[string]bool       // those that SlimFaas is on; empty if the file does not show them
 }
 
 // keysOf returns the keys of a mapping, or the entries of a list. n may be nil.
@@ -34,7 +37,7 @@ func keysOf(n *yaml.Node) []string {
 
 // field returns the value of a key of a service, which is empty if it is not set.
 func (p *composeProject) field(service, key string) *yaml.Node {
-	return cmp.Or(mappingValue(mappingValue(mappingValue(p.root, "services"), service), key), &yaml.Node{})
+	return cmp.Or(mappingValue(p.nodes[service], key), &yaml.Node{})
 }
 
 func (p *composeProject) labels(service string) map[string]string {
@@ -46,7 +49,11 @@ func (p *composeProject) functionName(service string) string {
 }
 
 func newComposeProject(root *yaml.Node) *composeProject {
-	p := &composeProject{root: root, services: map[string]function.ComposeService{}}
+	p := &composeProject{
+		root:     root,
+		services: map[string]function.ComposeService{},
+		nodes:    indexMapping(mappingValue(root, "services")),
+	}
 	names := keysOf(mappingValue(root, "services"))
 	serviceByFunction := map[string]string{}
 	isOneShot := map[string]bool{}
@@ -75,6 +82,7 @@ func newComposeProject(root *yaml.Node) *composeProject {
 		p.services[name] = service
 	}
 	p.added = function.ComposeDependencies(p.services)
+	p.sharedNetworks = p.findSharedNetworks()
 	return p
 }
 
@@ -108,32 +116,38 @@ func (p *composeProject) dependencies(name string) []string {
 	return slices.Concat(service.DependsOn, configuration.DependsOn)
 }
 
-// isPrivate reports whether the file shows that a service shares no network with SlimFaas. If SlimFaas is not in the
-// file, it is taken to be on an external network.
-func (p *composeProject) isPrivate(name string) bool {
-	networksOf := func(service string) []string {
-		if networks := keysOf(p.field(service, "networks")); len(networks) > 0 {
-			return networks
-		}
-		return []string{"default"}
+func (p *composeProject) networks(service string) []string {
+	if networks := keysOf(p.field(service, "networks")); len(networks) > 0 {
+		return networks
 	}
-	var shared, external []string
+	return []string{"default"}
+}
+
+// findSharedNetworks returns the networks of SlimFaas. If it is not in the file, it is taken to be on the external ones.
+func (p *composeProject) findSharedNetworks() map[string]bool {
+	declared := indexMapping(mappingValue(p.root, "networks"))
+	shared, external := map[string]bool{}, map[string]bool{}
 	for service := range p.services {
-		if function.IsSlimFaasImage(p.field(service, "image").Value) {
-			shared = append(shared, networksOf(service)...)
-		}
-		for _, network := range networksOf(service) {
-			isExternal := mappingValue(mappingValue(mappingValue(p.root, "networks"), network), "external")
-			if isExternal != nil && isExternal.Value != "false" {
-				external = append(external, network)
+		isSlimFaas := function.IsSlimFaasImage(p.field(service, "image").Value)
+		for _, network := range p.networks(service) {
+			if isSlimFaas {
+				shared[network] = true
+			}
+			if isExternal := mappingValue(declared[network], "external"); isExternal != nil && isExternal.Value != "false" {
+				external[network] = true
 			}
 		}
 	}
-	if shared == nil {
-		shared = external
+	if len(shared) == 0 {
+		return external
 	}
-	isShared := slices.ContainsFunc(networksOf(name), func(n string) bool { return slices.Contains(shared, n) })
-	return shared != nil && !isShared && p.field(name, "network_mode").Value == ""
+	return shared
+}
+
+// isPrivate reports whether the file shows that a service shares no network with SlimFaas.
+func (p *composeProject) isPrivate(name string) bool {
+	isShared := slices.ContainsFunc(p.networks(name), func(network string) bool { return p.sharedNetworks[network] })
+	return len(p.sharedNetworks) > 0 && !isShared && p.field(name, "network_mode").Value == ""
 }
 
 // tcpPorts returns the container's side of the entries of `ports` or `expose`. Of a range, it returns the end.
@@ -184,6 +198,7 @@ func (r *Report) checkComposeProject(p *composeProject) {
 			isNeeded[dependency] = true
 		}
 	}
+	firstServices := map[string]string{} // by function name
 	for _, name := range slices.Sorted(maps.Keys(p.services)) {
 		spec := p.services[name].Spec
 		if spec == nil {
@@ -191,7 +206,11 @@ func (r *Report) checkComposeProject(p *composeProject) {
 		}
 		r.Functions = append(r.Functions, p.describe(name))
 		r.checkOptionalDependencies(p, name)
-		r.checkSharedFunctionName(p, name)
+		if first, isTaken := firstServices[p.functionName(name)]; isTaken {
+			r.warnSharedFunctionName(p, name, first)
+		} else {
+			firstServices[p.functionName(name)] = name
+		}
 		if spec.ReplicasMin > 0 || p.services[name].IsOneShot {
 			continue
 		}
@@ -229,14 +248,9 @@ func (r *Report) checkOptionalDependencies(p *composeProject, name string) {
 	}
 }
 
-// checkSharedFunctionName warns if an earlier service has the same function name, as when extends copies the label app.
-func (r *Report) checkSharedFunctionName(p *composeProject, name string) {
-	for _, other := range slices.Sorted(maps.Keys(p.services)) {
-		if other < name && p.services[other].Spec != nil && p.functionName(other) == p.functionName(name) {
-			r.addWarning(p.field(name, "labels").Line, name, "it and "+other+" are replicas of one function, "+
-				p.functionName(name)+", which other access rules can make private; unless they are interchangeable, "+
-				"give each its own label app")
-			return
-		}
-	}
+// warnSharedFunctionName warns that two services have the same function name, as when extends copies the label app.
+func (r *Report) warnSharedFunctionName(p *composeProject, name, other string) {
+	r.addWarning(p.field(name, "labels").Line, name, "it and "+other+" are replicas of one function, "+
+		p.functionName(name)+", which other access rules can make private; unless they are interchangeable, "+
+		"give each its own label app")
 }
