@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/heap/startup"
 )
 
 const (
@@ -52,8 +54,8 @@ func EnsureHeadroom() (release func()) { return startTuner(boostedPercent) }
 // headroom exceeds both 32 MiB and Go's default only up to three times the part of the heap that has pointers.
 func EnsureHeadroomForBuffers() (release func()) { return startTuner(percentForBuffers) }
 
-// TrimWhenQuiet is like EnsureHeadroom, for a program that serves no calls and whose heap is mostly a cache. While it
-// is busy, it has Go's default headroom up to 32 MiB, and beyond that half of its live heap.
+// TrimWhenQuiet is like EnsureHeadroom, for a program that serves no calls and whose heap is small or mostly a cache.
+// While it is busy, it has Go's default headroom up to 32 MiB, and beyond that half of its live heap.
 func TrimWhenQuiet() (release func()) { return startTuner(percentForCache) }
 
 // Conserve trades CPU time for memory during the next five seconds, by lowering the headroom to 8 % or 16 MiB,
@@ -74,6 +76,7 @@ func Conserve() {
 }
 
 func startTuner(busyPercent func(live uint64) int) (release func()) {
+	startup.End()
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/heap"
 )
 
 // NewSuperviseCommand returns the hidden command that `slimfaas up` starts in the background to run a stack:
@@ -38,6 +39,7 @@ func NewSuperviseCommand(environ []string) *cobra.Command {
 			}
 			ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
+			defer heap.TrimWhenQuiet()()
 			return supervisor.Run(ctx, supervisor.Options{
 				Manifest:      &m,
 				StateDir:      args[0],
