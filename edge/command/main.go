@@ -29,19 +29,22 @@ Client commands connect to SLIMFAAS_URL, or by default to the edge on this machi
 They read an API key from SLIMFAAS_API_KEY.
 `
 
-var edgeProgram = program.Program[config]{
-	Name:     "edge",
-	Usage:    fmt.Sprintf(usageFormat, listClientCommands()),
-	Run:      run,
-	Commands: clientCommands(),
-	Surface:  listSurface,
-	Log:      func(c *config) *settings.Log { return &c.Log },
-	// Admin returns the address at which "edge health" checks readiness.
-	Admin: func(c *config) string { return c.Listen.AdminAddress },
+// edgeProgram is a function, so that the other programs of the same executable do not build the client commands.
+func edgeProgram() *program.Program[config] {
+	return &program.Program[config]{
+		Name:     "edge",
+		Usage:    fmt.Sprintf(usageFormat, listClientCommands()),
+		Run:      run,
+		Commands: clientCommands(),
+		Surface:  listSurface,
+		Log:      func(c *config) *settings.Log { return &c.Log },
+		// Admin returns the address at which "edge health" checks readiness.
+		Admin: func(c *config) string { return c.Listen.AdminAddress },
+	}
 }
 
 // Main runs the command line of this process. It does not return.
-func Main() { edgeProgram.Main() }
+func Main() { edgeProgram().Main() }
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 	options, err := cfg.appOptions()

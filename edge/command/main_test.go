@@ -18,7 +18,7 @@ import (
 
 // runCommand runs the edge's command line and returns its exit code.
 func runCommand(args, environ []string, in io.Reader, out, err io.Writer) int {
-	return edgeProgram.Do(context.Background(), args, program.Terminal{Environ: environ, In: in, Out: out, Err: err})
+	return edgeProgram().Do(context.Background(), args, program.Terminal{Environ: environ, In: in, Out: out, Err: err})
 }
 
 func TestCommands(t *testing.T) {

@@ -19,7 +19,8 @@ var purePackages = []string{
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/histogram", "shared/ledger/backoff", "shared/portview", "shared/printable",
-	"shared/cron", "shared/digest", "shared/environment", "shared/internal/spelling", "shared/typed",
+	"shared/cron", "shared/digest", "shared/environment", "shared/internal/spelling", "shared/lazyregexp",
+	"shared/typed",
 }
 
 // impureImports are the standard packages that a pure package must not import.

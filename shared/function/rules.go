@@ -1,10 +1,10 @@
 package function
 
 import (
-	"regexp"
 	"strings"
 	"unicode"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -139,14 +139,14 @@ func trimWildcard(path string) string {
 
 var (
 	// embeddedKeyword matches the keyword of another rule. A segment such as /private is an ordinary one.
-	embeddedKeyword = regexp.MustCompile(`(?i)(private|public)\s*[:=]|[:=]\s*(private|public)\b`)
+	embeddedKeyword = lazyregexp.MustCompile(`(?i)(private|public)\s*[:=]|[:=]\s*(private|public)\b`)
 	// badRelativeStart matches a first segment, written without a slash, that is an operator, a method or a host.
-	badRelativeStart = regexp.MustCompile(`^([^\pL\pN._%/]|[^/]*[:=]|[^/]+\.\pL{2,}/)`)
+	badRelativeStart = lazyregexp.MustCompile(`^([^\pL\pN._%/]|[^/]*[:=]|[^/]+\.\pL{2,}/)`)
 	// routerPattern matches segments of valid characters that are parameters or patterns (:id, $id, (group), .+, ...),
 	// or that end in a stray quote or separator.
-	routerPattern = regexp.MustCompile(`^[:$('!]|[:$'&,;]$|\.\+|^\+$|^\.{3}`)
+	routerPattern = lazyregexp.MustCompile(`^[:$('!]|[:$'&,;]$|\.\+|^\+$|^\.{3}`)
 	// odataSegment matches the literal segments of OData that begin with a dollar sign.
-	odataSegment = regexp.MustCompile(`^\$(metadata|batch|count|value|ref)$`)
+	odataSegment = lazyregexp.MustCompile(`^\$(metadata|batch|count|value|ref)$`)
 )
 
 // describePathProblem returns why a path without a final wildcard is outside the grammar, or "" if it is valid.

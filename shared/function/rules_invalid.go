@@ -1,12 +1,12 @@
 package function
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -24,12 +24,12 @@ const maxInvalidRuleLength = 512
 var (
 	// separatorBeforePath matches the ":" or "=" between a keyword, known or not, and a path. It does not
 	// match "://".
-	separatorBeforePath = regexp.MustCompile(`[:=]/([^/]|$)`)
+	separatorBeforePath = lazyregexp.MustCompile(`[:=]/([^/]|$)`)
 	// urlOrigin matches the scheme and host at the start of a URL.
-	urlOrigin = regexp.MustCompile(`(?i)^(https?|wss?)://[^/]*`)
+	urlOrigin = lazyregexp.MustCompile(`(?i)^(https?|wss?)://[^/]*`)
 	// patternSuffix matches a trailing regular expression or glob such as ".*", "*" or "$". Removing it
 	// leaves a prefix that covers every path that the pattern would match.
-	patternSuffix = regexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
+	patternSuffix = lazyregexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
 )
 
 // mayBePrivate reports whether the rule is invalid and may have been meant to make a path private.

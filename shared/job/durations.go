@@ -1,16 +1,16 @@
 package job
 
 import (
-	"regexp"
 	"strconv"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // durationFieldPattern matches a JSON field that is measured in seconds but has a string value. It cannot
 // match inside a JSON string, where quotes are escaped.
-var durationFieldPattern = regexp.MustCompile(
+var durationFieldPattern = lazyregexp.MustCompile(
 	`(?i)([{,]\s*"(?:TtlSecondsAfterFinished|ActiveDeadlineSeconds|StartingDeadlineSeconds)"\s*:\s*)"([^"\\]*)"`)
 
 // durationsToSeconds replaces durations such as "10m" in the JSON of a job's configuration with numbers of

@@ -12,8 +12,9 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
-	"regexp"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // Limits on configurations and requests.
@@ -24,6 +25,7 @@ const (
 	// MaxTTLSeconds is the longest time for which the pod or container of a finished run can be kept.
 	MaxTTLSeconds   = 30 * 24 * 60 * 60
 	MaxParallelRuns = 10_000 // concurrent runs of one job
+	ListedRuns      = 1_000  // started runs in the list of a job, and as many queued ones
 
 	// MaxActiveDeadlineSeconds is the longest time limit of a run.
 	MaxActiveDeadlineSeconds = math.MaxInt32
@@ -40,7 +42,7 @@ const FunctionKeyPrefix = "job/"
 // RunNameInfix separates the job's name from the eight-character suffix in the name of a run.
 const RunNameInfix = "-slimfaas-job-"
 
-var namePattern = regexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
+var namePattern = lazyregexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
 
 // ParseName validates a job name (3 to 30 letters, digits, `_` and `-`) and returns it in lower case.
 func ParseName(text string) (string, error) {

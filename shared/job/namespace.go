@@ -2,16 +2,16 @@ package job
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 var (
-	cronJobNamePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,50}[a-z0-9])?$`)
-	referencePattern   = regexp.MustCompile(`^[a-z0-9_-]{1,52}(\.[a-z0-9_-]{1,63})?$`)
+	cronJobNamePattern = lazyregexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,50}[a-z0-9])?$`)
+	referencePattern   = lazyregexp.MustCompile(`^[a-z0-9_-]{1,52}(\.[a-z0-9_-]{1,63})?$`)
 )
 
 // CheckCronJobName returns an error if a Kubernetes CronJob of this name cannot be a job.

@@ -3,9 +3,10 @@ package job
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // Request holds a caller's parameters for one run. Absent fields default to the fields of the same name in
@@ -199,7 +200,7 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 	return nil
 }
 
-var variableNamePattern = regexp.MustCompile(`^[A-Za-z_.-][A-Za-z0-9_.-]{0,252}$`)
+var variableNamePattern = lazyregexp.MustCompile(`^[A-Za-z_.-][A-Za-z0-9_.-]{0,252}$`)
 
 // allowsReference reports whether the configuration refers to the same Secret or ConfigMap as variable.
 // References to pod fields are not secret and are always permitted.

@@ -1,10 +1,11 @@
 package printable
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 var (
@@ -54,8 +55,8 @@ var (
 )
 
 // compileLinePattern returns a regular expression that matches a whole line against any of the patterns.
-func compileLinePattern(patterns ...string) *regexp.Regexp {
-	return regexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`)
+func compileLinePattern(patterns ...string) *lazyregexp.Regexp {
+	return lazyregexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`)
 }
 
 // ErrorLine returns the line of a program's output that best explains why it ended. That is the last line,

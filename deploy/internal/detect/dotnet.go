@@ -2,15 +2,16 @@ package detect
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 var (
 	// webSDKPattern matches the project file of an ASP.NET Core or Blazor application.
-	webSDKPattern = regexp.MustCompile(`(?i)["']Microsoft\.NET\.Sdk\.(?:Web|BlazorWebAssembly)\b`)
+	webSDKPattern = lazyregexp.MustCompile(`(?i)["']Microsoft\.NET\.Sdk\.(?:Web|BlazorWebAssembly)\b`)
 	// exeOutputPattern matches the project file of a program, as opposed to a library.
-	exeOutputPattern = regexp.MustCompile(`(?i)<OutputType>\s*Exe\s*<`)
+	exeOutputPattern = lazyregexp.MustCompile(`(?i)<OutputType>\s*Exe\s*<`)
 )
 
 // detectDotnet returns the command that runs the directory's .NET project, or the only web project of a
@@ -47,7 +48,7 @@ func detectDotnet(pr project) (*startCommand, error) {
 }
 
 // filterByContent returns the files whose content matches a pattern.
-func (pr project) filterByContent(files []string, pattern *regexp.Regexp) []string {
+func (pr project) filterByContent(files []string, pattern *lazyregexp.Regexp) []string {
 	return slices.DeleteFunc(slices.Clone(files), func(name string) bool {
 		return !pattern.MatchString(pr.readFile(name))
 	})

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -16,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // idleTimeoutSeconds is how long the application may go without requests before it is scaled to zero.
@@ -108,7 +108,7 @@ func (c *startCommand) displayCommand() string {
 
 // placeholderPattern matches the placeholders in a manifest's command that SlimFaas replaces when it starts a
 // replica: {port} with the replica's port, and {replica} with its index.
-var placeholderPattern = regexp.MustCompile(`\{(?:port|replica)\}`)
+var placeholderPattern = lazyregexp.MustCompile(`\{(?:port|replica)\}`)
 
 // shellArgv returns the argv that runs line in a shell.
 //

@@ -1,11 +1,12 @@
 package detect
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
-var hugoBaseURLPattern = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
+var hugoBaseURLPattern = lazyregexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
 
 // hugoServerCommand runs Hugo's server with relative links, and with live reload through the SlimFaas proxy.
 // By default both would point to Hugo's own port, which is closed while the site is scaled to zero.

@@ -4,42 +4,43 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // jvmFrameworks lists how Maven and Gradle start an application, by what the build file mentions. The first match wins.
 var jvmFrameworks = []struct {
 	name          string
-	mavenPattern  *regexp.Regexp
+	mavenPattern  *lazyregexp.Regexp
 	mavenArgs     []string
-	gradlePattern *regexp.Regexp
+	gradlePattern *lazyregexp.Regexp
 	gradleArgs    []string
 	portVariable  string // the environment variable that sets the port; if empty, the port is detected at run time
 }{
 	{
 		"Quarkus",
-		regexp.MustCompile(`quarkus-maven-plugin`), append([]string{"quarkus:dev"}, quarkusFlags...),
-		regexp.MustCompile(`io\.quarkus|plugins\.quarkus`), append([]string{"quarkusDev"}, quarkusFlags...),
+		lazyregexp.MustCompile(`quarkus-maven-plugin`), append([]string{"quarkus:dev"}, quarkusFlags...),
+		lazyregexp.MustCompile(`io\.quarkus|plugins\.quarkus`), append([]string{"quarkusDev"}, quarkusFlags...),
 		"QUARKUS_HTTP_PORT",
 	},
 	{
 		"Micronaut",
-		regexp.MustCompile(`micronaut-maven-plugin`), []string{"mn:run"},
-		regexp.MustCompile(`io\.micronaut\.(?:minimal\.)?application|plugins\.micronaut`), []string{"run"},
+		lazyregexp.MustCompile(`micronaut-maven-plugin`), []string{"mn:run"},
+		lazyregexp.MustCompile(`io\.micronaut\.(?:minimal\.)?application|plugins\.micronaut`), []string{"run"},
 		"MICRONAUT_SERVER_PORT",
 	},
 	{
 		"Spring Boot",
-		regexp.MustCompile(`spring-boot-(?:maven-plugin|starter-parent)`), []string{"spring-boot:run"},
-		regexp.MustCompile(`["']org\.springframework\.boot["']|plugins\.spring.?(?:framework.?)?[bB]oot`),
+		lazyregexp.MustCompile(`spring-boot-(?:maven-plugin|starter-parent)`), []string{"spring-boot:run"},
+		lazyregexp.MustCompile(`["']org\.springframework\.boot["']|plugins\.spring.?(?:framework.?)?[bB]oot`),
 		[]string{"bootRun"},
 		"SERVER_PORT",
 	},
 	{
 		"a main class",
-		regexp.MustCompile(`(?s)exec-maven-plugin.*<mainClass>|<exec\.mainClass>`), []string{"compile", "exec:java"},
-		regexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`),
+		lazyregexp.MustCompile(`(?s)exec-maven-plugin.*<mainClass>|<exec\.mainClass>`), []string{"compile", "exec:java"},
+		lazyregexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`),
 		[]string{"run"},
 		"",
 	},
@@ -49,11 +50,11 @@ var jvmFrameworks = []struct {
 var quarkusFlags = []string{"-Ddebug=false", "-Dquarkus.console.enabled=false", "-Dquarkus.analytics.disabled=true"}
 
 var (
-	xmlCommentPattern = regexp.MustCompile(`(?s)<!--.*?-->`)
+	xmlCommentPattern = lazyregexp.MustCompile(`(?s)<!--.*?-->`)
 	// mavenParentPattern matches a pom.xml that only groups other modules, and has no application itself.
-	mavenParentPattern = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
+	mavenParentPattern = lazyregexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
 	// gradleInactiveLinePattern matches comment lines, and plugins that are declared with `apply false`.
-	gradleInactiveLinePattern = regexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
+	gradleInactiveLinePattern = lazyregexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
 	gradleBuildFiles          = []string{"build.gradle", "build.gradle.kts"}
 )
 

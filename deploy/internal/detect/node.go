@@ -8,9 +8,10 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // packageJSON holds the fields of a package.json that detection uses. Values have type any, so that one of an
@@ -138,9 +139,9 @@ func (pr project) mainFile(p packageJSON) string {
 
 var (
 	// scriptTagPattern captures the src attribute of an HTML script element.
-	scriptTagPattern = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
+	scriptTagPattern = lazyregexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
 	// serverCodePattern matches JavaScript that starts an HTTP server or imports a server library.
-	serverCodePattern = regexp.MustCompile(
+	serverCodePattern = lazyregexp.MustCompile(
 		`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
 )
 

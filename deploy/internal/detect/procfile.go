@@ -3,11 +3,11 @@ package detect
 import (
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // procfileEntry is one "name: command" line of a Procfile.
@@ -17,11 +17,11 @@ type procfileEntry struct{ name, command string }
 var defaultProcfiles = []string{"Procfile", "Procfile.dev"}
 
 var (
-	procfileLinePattern = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
+	procfileLinePattern = lazyregexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 	// optionLinePattern matches a line of options, but not a ruler such as `---`.
-	optionLinePattern = regexp.MustCompile(`^--?[A-Za-z0-9]`)
+	optionLinePattern = lazyregexp.MustCompile(`^--?[A-Za-z0-9]`)
 	// continuedLinePattern matches a line that ends in a backslash, which is not itself escaped.
-	continuedLinePattern = regexp.MustCompile(`(?:^|[^\\])(?:\\\\)*\\$`)
+	continuedLinePattern = lazyregexp.MustCompile(`(?:^|[^\\])(?:\\\\)*\\$`)
 )
 
 // readProcfile reads the named Procfile, or the default one if name is empty. It is the whole list of what runs, so
@@ -144,7 +144,7 @@ func (pr project) describeMissingWeb(processes []procfileEntry) string {
 }
 
 // intendedNamePattern matches what looks like the name of an entry, even if it is invalid.
-var intendedNamePattern = regexp.MustCompile(`^[\pL\d._ -]{1,63}:`)
+var intendedNamePattern = lazyregexp.MustCompile(`^[\pL\d._ -]{1,63}:`)
 
 // describeInvalidLine quotes at most the line's name, because a command may contain a secret.
 func describeInvalidLine(text string) string {

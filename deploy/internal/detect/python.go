@@ -2,9 +2,10 @@ package detect
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // hasActivatedPythonEnv reports whether the user has activated a Python environment. Conda's "base"
@@ -69,21 +70,21 @@ func detectDjango(pr project) (*startCommand, error) {
 
 var (
 	// pythonImportPattern captures the top-level module of an import statement.
-	pythonImportPattern = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
+	pythonImportPattern = lazyregexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
 	// streamlitImportPattern also finds the import in a list, after a semicolon, or after a byte order mark.
-	streamlitImportPattern = regexp.MustCompile(`(?m)(?:^\x{FEFF}?|;)\s*import\s+(?:[\w. ]+,\s*)*streamlit\b`)
+	streamlitImportPattern = lazyregexp.MustCompile(`(?m)(?:^\x{FEFF}?|;)\s*import\s+(?:[\w. ]+,\s*)*streamlit\b`)
 	// asgiAppPattern captures the variable in an assignment such as `app = FastAPI()`.
-	asgiAppPattern = regexp.MustCompile(
+	asgiAppPattern = lazyregexp.MustCompile(
 		`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
 	// flaskAppPattern matches an assignment such as `app = Flask(…)`, or a factory function that Flask
 	// calls.
-	flaskAppPattern = regexp.MustCompile(
+	flaskAppPattern = lazyregexp.MustCompile(
 		`(?m)^(?:[A-Za-z_]\w*\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?Flask\(|def (?:create_app|make_app)\()`,
 	)
 	// mainRunsServerPattern matches an `if __name__ == "__main__"` block that calls run.
-	mainRunsServerPattern = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
+	mainRunsServerPattern = lazyregexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
 	// mainRunsStreamlitPattern matches such a block if it launches Streamlit, and not just the page's own code.
-	mainRunsStreamlitPattern = regexp.MustCompile(`(?ms)^if __name__ ==.*(?:\bbootstrap\.run\(|["']streamlit["' ])`)
+	mainRunsStreamlitPattern = lazyregexp.MustCompile(`(?ms)^if __name__ ==.*(?:\bbootstrap\.run\(|["']streamlit["' ])`)
 )
 
 // pythonFrameworks lists the frameworks by the module that an application imports. serveCall is the source

@@ -1,19 +1,20 @@
 package detect
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 var (
 	// reloaderPattern matches commands that watch their files, or read them for each request.
-	reloaderPattern = regexp.MustCompile(`(?:^|[ /])(?:--(?:watch|hot|reload)\S*|watch|watchexec|watchfiles|nodemon|` +
+	reloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:--(?:watch|hot|reload)\S*|watch|watchexec|watchfiles|nodemon|` +
 		`ts-node-dev|air|vite|parcel|webpack-dev-server|(?:webpack|ng|vue-cli-service|jekyll|mkdocs|artisan) serve|` +
 		`(?:next|nuxt|nuxi|astro|remix|react-router|vinxi|wrangler|fastapi|turbo(?: run)?) dev|gatsby develop|` +
 		`(?:react-scripts|docusaurus) start|quarkus:dev|quarkusDev|runserver|flask .*--debug|rails s|` +
 		`(?:rails|hugo) server|php -S|slimfaas files|http\.server)(?: |$)`)
-	noReloadPattern = regexp.MustCompile(`--no-?reload\b|\bvite (?:preview|build)\b`)
+	noReloadPattern = lazyregexp.MustCompile(`--no-?reload\b|\bvite (?:preview|build)\b`)
 )
 
 // ReloadsItself reports whether a shell command that runs in dir is known to apply edits without a restart.

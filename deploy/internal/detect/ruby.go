@@ -1,8 +1,8 @@
 package detect
 
-import "regexp"
+import "github.com/slimfaas/slimfaas/shared/lazyregexp"
 
-var sinatraRequirePattern = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
+var sinatraRequirePattern = lazyregexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
 
 // detectRuby returns the start command of a Rails, Rack or Sinatra application, or nil if the project is none
 // of these. Rails and Sinatra read PORT, while rackup needs a flag, in which SlimFaas replaces {port} at each

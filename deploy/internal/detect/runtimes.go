@@ -3,20 +3,21 @@ package detect
 import (
 	"encoding/json"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 var (
 	// jsonCommentPattern and trailingCommaPattern match what JSONC adds to JSON. They also match strings, which they
 	// capture, so that those can be kept.
-	jsonCommentPattern   = regexp.MustCompile(`("(?:[^"\\]|\\.)*")|//.*|(?s:/\*.*?\*/)`)
-	trailingCommaPattern = regexp.MustCompile(`("(?:[^"\\]|\\.)*")|,\s*([}\]])`)
+	jsonCommentPattern   = lazyregexp.MustCompile(`("(?:[^"\\]|\\.)*")|//.*|(?s:/\*.*?\*/)`)
+	trailingCommaPattern = lazyregexp.MustCompile(`("(?:[^"\\]|\\.)*")|,\s*([}\]])`)
 	// fetchHandlerPattern matches a module that exports a server for Bun or `deno serve` to run.
-	fetchHandlerPattern = regexp.MustCompile(`(?s)export\s+default\s*\{.*\bfetch\b|new Hono\b.*export\s+default\b`)
-	bunAPIPattern       = regexp.MustCompile(`\bBun\.serve\b|from\s*["']bun(?::\w+)?["']`)
-	denoAPIPattern      = regexp.MustCompile(`\bDeno\.(?:serve|ServeDefaultExport)\b`)
+	fetchHandlerPattern = lazyregexp.MustCompile(`(?s)export\s+default\s*\{.*\bfetch\b|new Hono\b.*export\s+default\b`)
+	bunAPIPattern       = lazyregexp.MustCompile(`\bBun\.serve\b|from\s*["']bun(?::\w+)?["']`)
+	denoAPIPattern      = lazyregexp.MustCompile(`\bDeno\.(?:serve|ServeDefaultExport)\b`)
 )
 
 // ifInstalled limits a detector to commands whose program is installed, so that the later detectors get their turn.

@@ -3,21 +3,22 @@ package detect
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // These patterns pick the few values that detection needs out of a Cargo.toml, without parsing it as TOML.
 var (
-	tomlCommentPattern        = regexp.MustCompile(`(?m)#.*$`)
-	tomlStringPattern         = regexp.MustCompile(`["']([^"']+)["']`)
-	cargoPackageNamePattern   = regexp.MustCompile(`(?ms)^\s*\[package\].*?^\s*name\s*=\s*["']([^"']+)`)
-	cargoBinTablePattern      = regexp.MustCompile(`(?m)^\s*\[\[bin\]\]((?:[^\[]|[^\n\]]\[)*)`)
-	cargoBinNamePattern       = regexp.MustCompile(`(?m)^\s*name\s*=\s*["']([^"']+)`)
-	cargoBinPathPattern       = regexp.MustCompile(`(?m)^\s*path\s*=\s*["']([^"']+)`)
-	cargoMembersPattern       = regexp.MustCompile(`(?m)^\s*members\s*=\s*\[([^\]]*)`)
-	cargoDefaultTargetPattern = regexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
+	tomlCommentPattern        = lazyregexp.MustCompile(`(?m)#.*$`)
+	tomlStringPattern         = lazyregexp.MustCompile(`["']([^"']+)["']`)
+	cargoPackageNamePattern   = lazyregexp.MustCompile(`(?ms)^\s*\[package\].*?^\s*name\s*=\s*["']([^"']+)`)
+	cargoBinTablePattern      = lazyregexp.MustCompile(`(?m)^\s*\[\[bin\]\]((?:[^\[]|[^\n\]]\[)*)`)
+	cargoBinNamePattern       = lazyregexp.MustCompile(`(?m)^\s*name\s*=\s*["']([^"']+)`)
+	cargoBinPathPattern       = lazyregexp.MustCompile(`(?m)^\s*path\s*=\s*["']([^"']+)`)
+	cargoMembersPattern       = lazyregexp.MustCompile(`(?m)^\s*members\s*=\s*\[([^\]]*)`)
+	cargoDefaultTargetPattern = lazyregexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
 )
 
 // detectCargo returns the command that runs the binary of a Cargo package or workspace, or nil if there is no

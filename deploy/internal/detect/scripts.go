@@ -6,14 +6,15 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 var (
-	commandSeparatorPattern = regexp.MustCompile(`[&|;\n]+`)
-	envAssignmentPattern    = regexp.MustCompile(`^\w+=`)
+	commandSeparatorPattern = lazyregexp.MustCompile(`[&|;\n]+`)
+	envAssignmentPattern    = lazyregexp.MustCompile(`^\w+=`)
 )
 
 // scriptCommands splits a script of package.json into its commands, without leading variables and launchers
@@ -81,13 +82,13 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 
 var (
 	// assetToolPattern matches commands that compile assets and never serve them.
-	assetToolPattern = regexp.MustCompile(
+	assetToolPattern = lazyregexp.MustCompile(
 		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|` +
 			`parcel (?:watch|build))(?:[ @]|$)`)
 	// bundlerPattern matches bundlers, which serve only with an argument or a plugin for that.
-	bundlerPattern = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
+	bundlerPattern = lazyregexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
 	// serverPluginPattern matches the names of dependencies that can make a bundler start a server.
-	serverPluginPattern = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
+	serverPluginPattern = lazyregexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
 )
 
 // onlyBuildsAssets reports whether a script compiles styles and scripts, but does not serve the application.
@@ -107,30 +108,30 @@ func (p packageJSON) onlyBuildsAssets(script string) bool {
 
 // productionServers are commands that only serve an existing build, with the paths where that build may be.
 var productionServers = []struct {
-	command   *regexp.Regexp
+	command   *lazyregexp.Regexp
 	buildDirs []string
 }{
-	{regexp.MustCompile(`\b(?:vinxi|solid-start) start\b`), []string{".output", "dist"}},
-	{regexp.MustCompile(`\bnux[ti] (?:start|preview)\b`), []string{".output", ".nuxt/dist/server"}},
-	{regexp.MustCompile(`\b(?:vite|astro) preview\b`), []string{"dist", "build", ".output", ".svelte-kit/output"}},
+	{lazyregexp.MustCompile(`\b(?:vinxi|solid-start) start\b`), []string{".output", "dist"}},
+	{lazyregexp.MustCompile(`\bnux[ti] (?:start|preview)\b`), []string{".output", ".nuxt/dist/server"}},
+	{lazyregexp.MustCompile(`\b(?:vite|astro) preview\b`), []string{"dist", "build", ".output", ".svelte-kit/output"}},
 }
 
 var (
 	// mayBuildPattern matches a command that could create the build, or make the next command look for it elsewhere.
-	mayBuildPattern = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
+	mayBuildPattern = lazyregexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
 	// nextStartPattern captures the arguments of `next start`.
-	nextStartPattern = regexp.MustCompile(`\bnext start\b(.*)`)
+	nextStartPattern = lazyregexp.MustCompile(`\bnext start\b(.*)`)
 	// reactRouterServePattern captures the build that `react-router-serve` or `remix-serve` is given.
-	reactRouterServePattern = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
+	reactRouterServePattern = lazyregexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
 	// nodeRunsFilePattern captures the file in a command such as `node dist/server.js`.
-	nodeRunsFilePattern = regexp.MustCompile(
+	nodeRunsFilePattern = lazyregexp.MustCompile(
 		`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
 	// frameworkBuildPattern captures the framework in a command such as `next build`.
-	frameworkBuildPattern = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
-	nextImportPattern     = regexp.MustCompile(`['"]next['"]`)
+	frameworkBuildPattern = lazyregexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
+	nextImportPattern     = lazyregexp.MustCompile(`['"]next['"]`)
 	// nextDistDirPattern matches Next.js's setting for the build directory, and captures it if it is a
 	// literal.
-	nextDistDirPattern = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
+	nextDistDirPattern = lazyregexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
 )
 
 // startScriptNeedsMissingBuild reports whether the start script serves a production build that does not
@@ -153,11 +154,11 @@ func (pr project) startScriptNeedsMissingBuild(p packageJSON) bool {
 
 var (
 	// runsFilePattern captures the runtime and the file in a command such as `node -r dotenv/config dist/main --flag`.
-	runsFilePattern = regexp.MustCompile(
+	runsFilePattern = lazyregexp.MustCompile(
 		`^(node|bun(?: run)?)(?: --[\w-]+=\S+| (?:-r|--require|--import|--env-file) \S+|` +
 			` --(?:enable-source-maps|inspect|no-[\w-]+|trace-(?:warnings|deprecation)))* ([\w.][\w./-]*)(?: |$)`)
 	// loaderPattern matches what lets a runtime load another source file than the one that it is given.
-	loaderPattern = regexp.MustCompile(`\bbun\b|(?: -r|--require|--import|loader)[ =]`)
+	loaderPattern = lazyregexp.MustCompile(`\bbun\b|(?: -r|--require|--import|loader)[ =]`)
 )
 
 // runsMissingFile reports whether a command of script only runs a file of the project that does not exist.

@@ -3,10 +3,11 @@ package filewatch
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/git-pkgs/gitignore"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 const (
@@ -87,18 +88,18 @@ func (r *ignoreRules) isIgnored(relativePath string, isDir bool) bool {
 
 // editorTempFilePattern matches the temporary and backup files of editors and file managers. Vim creates a
 // file named 4913 to test whether a directory is writable.
-var editorTempFilePattern = regexp.MustCompile(
+var editorTempFilePattern = lazyregexp.MustCompile(
 	`^(?:\.#.*|#.*#|.*~|.*\.sw[a-z]|4913|.*___jb_(?:tmp|old)___|\.goutputstream-.*|\.DS_Store|Thumbs\.db|desktop\.ini|` +
 		`\.fuse_hidden.*|\.nfs.*|.*\.(?:tmp|temp|bak|orig|part|crdownload))$`,
 )
 
 // generatedFilePattern matches logs, databases and compiler output. Programs write these, so a change never
 // calls for restarting the watched application.
-var generatedFilePattern = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
+var generatedFilePattern = lazyregexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
 	`\.(?:pid|sock|py[co]|class|o|db|db3|sqlite|sqlite3|s3db|rdb|aof|ldb|mdb))$`)
 
 // sourceFilePattern matches source code and templates, which applications rarely write.
-var sourceFilePattern = regexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
+var sourceFilePattern = lazyregexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
 	`\.(?:pyi?|[cm]?[jt]sx?|vue|svelte|astro|rb|erb|haml|slim|rake|ru|php|phtml|twig|go|rs|java|kts?|scala|clj|exs?|` +
 	`[hl]?eex|cs|fs|vb|cshtml|razor|html?|s?css|sass|less|styl|jinja2?|j2|ejs|hbs|pug|mustache|tmpl|gohtml|graphql|gql|` +
 	`proto|sh|lua|p[lm]|dart|swift|c|cc|cpp|h|hpp))$`)

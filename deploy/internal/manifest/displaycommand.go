@@ -1,26 +1,26 @@
 package manifest
 
 import (
-	"regexp"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
 // shellWord matches the rest of a word in a command line, including quoted parts.
 const shellWord = `(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^\s"'\\])+`
 
-var assignmentPattern = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+var assignmentPattern = lazyregexp.MustCompile(`^[A-Za-z_]\w*=`)
 
 // secretPatterns match the places in a command line that commonly hold a secret. The first group is the text
 // before the secret.
-var secretPatterns = []*regexp.Regexp{
-	regexp.MustCompile(`((?:^|[\s;&|("'])[A-Za-z_]\w*=)` + shellWord),
-	regexp.MustCompile(`(?i)((?:^|\s)-[\w.-]*(?:pass|pwd|secret|token|key|auth|credential)[\w.-]*(?:=|\s+))` + shellWord),
-	regexp.MustCompile(`(://)[^\s/@]+(?P<after>@)`),
-	regexp.MustCompile(`([?&][\w.-]+=)[^\s&"']+`),
+var secretPatterns = []*lazyregexp.Regexp{
+	lazyregexp.MustCompile(`((?:^|[\s;&|("'])[A-Za-z_]\w*=)` + shellWord),
+	lazyregexp.MustCompile(`(?i)((?:^|\s)-[\w.-]*(?:pass|pwd|secret|token|key|auth|credential)[\w.-]*(?:=|\s+))` + shellWord),
+	lazyregexp.MustCompile(`(://)[^\s/@]+(?P<after>@)`),
+	lazyregexp.MustCompile(`([?&][\w.-]+=)[^\s&"']+`),
 }
 
 // FormatCommand returns argv on one line, as it would be typed in a shell. Of `sh -c SCRIPT`, it returns the script.

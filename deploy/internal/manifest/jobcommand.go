@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // The arguments of a run come from its caller. They follow the job's argv, and never become part of a script's text.
@@ -22,7 +23,7 @@ var (
 		".", "builtin", "command", "env", "exec", "flock", "nice", "nohup", "source", "sudo", "time", "timeout", "xargs",
 	}
 	// amountPattern matches a launcher's operand, as in `timeout 5m` and `nice -n 10`.
-	amountPattern = regexp.MustCompile(`^\d[\d.]*[smhd]?$`)
+	amountPattern = lazyregexp.MustCompile(`^\d[\d.]*[smhd]?$`)
 )
 
 // CheckArgs returns an error if the job's command would ignore one of a run's arguments, or execute it.

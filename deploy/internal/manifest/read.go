@@ -6,13 +6,13 @@ import (
 	"maps"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // Defaults and limits. They follow the manifest format of SlimFaas for .NET where it defines them.
@@ -34,9 +34,9 @@ const FunctionNameRule = "1 to 63 lowercase letters, digits, hyphens and undersc
 	"with no hyphen at the start or end"
 
 var (
-	stackNamePattern    = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
-	functionNamePattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
-	processNamePattern  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
+	stackNamePattern    = lazyregexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
+	functionNamePattern = lazyregexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+	processNamePattern  = lazyregexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
 
 	// logLevels maps .NET's log level names to slog's.
 	logLevels = map[string]string{

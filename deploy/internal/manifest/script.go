@@ -1,11 +1,12 @@
 package manifest
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // This file finds the scripts that would take options away from their program. Above all, YAML keeps the line break
@@ -13,9 +14,9 @@ import (
 
 var (
 	// shellOptionPattern matches an option of a shell, such as -lc, +e, --login or --.
-	shellOptionPattern = regexp.MustCompile(`^[-+][A-Za-z-]+$`)
+	shellOptionPattern = lazyregexp.MustCompile(`^[-+][A-Za-z-]+$`)
 	// commentPattern matches a line with a comment, and captures the code before it.
-	commentPattern = regexp.MustCompile(`^(?:((?:` + shellWord + `|\s)*?)\s)??#.*$`)
+	commentPattern = lazyregexp.MustCompile(`^(?:((?:` + shellWord + `|\s)*?)\s)??#.*$`)
 )
 
 // parseScript parses text for sh, which is bash on some systems. A script that cannot be parsed counts as empty.

@@ -2,12 +2,13 @@ package manifest
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // defaultValuePattern matches a shell's ${NAME:-default}, which a manifest leaves as it is, and captures the name.
-var defaultValuePattern = regexp.MustCompile(`\$\{([A-Za-z_]\w*):?[-=]`)
+var defaultValuePattern = lazyregexp.MustCompile(`\$\{([A-Za-z_]\w*):?[-=]`)
 
 // Variables holds the values for ${NAME} references.
 type Variables map[string]string

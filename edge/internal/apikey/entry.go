@@ -2,9 +2,9 @@ package apikey
 
 import (
 	"encoding/base64"
-	"regexp"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -18,7 +18,7 @@ const (
 
 // hashFormatRegexp matches text that looks like a password hash, because it begins or ends with the name or
 // identifier of a hash scheme.
-var hashFormatRegexp = regexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([]string{
+var hashFormatRegexp = lazyregexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([]string{
 	`\$[a-z0-9,=_-]{1,32}\$`,     // crypt(3) and PHC: $2b$, $argon2id$
 	`\{[a-z][a-z0-9._-]{1,31}\}`, // LDAP, Dovecot and Spring: {SHA}, {bcrypt}
 	// Django, Werkzeug and PostgreSQL: pbkdf2_sha256$, SCRAM-SHA-256$

@@ -4,8 +4,9 @@ package trustedproxy
 import (
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // Entry is an IP address, a CIDR range or a DNS name.
@@ -13,9 +14,9 @@ type Entry string
 
 var (
 	// dnsName allows underscores, which Compose services may have, and a final dot.
-	dnsName = regexp.MustCompile(`^\w([\w-]{0,61}\w)?(\.\w([\w-]{0,61}\w)?)*\.?$`)
+	dnsName = lazyregexp.MustCompile(`^\w([\w-]{0,61}\w)?(\.\w([\w-]{0,61}\w)?)*\.?$`)
 	// malformedAddress matches names that were meant as addresses, such as 10.0.0.x, 10.0.0.256 and 0x7f000001.
-	malformedAddress = regexp.MustCompile(`(?i)^\d+\.\d+\.|(^|\.)([\d_-]+|0x[\da-f]+)\.?$`)
+	malformedAddress = lazyregexp.MustCompile(`(?i)^\d+\.\d+\.|(^|\.)([\d_-]+|0x[\da-f]+)\.?$`)
 )
 
 // SettingType names the type in the reference of the settings.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -31,14 +32,17 @@ const builtinPrefix = "slimfaas_function_"
 
 var (
 	queryParser = parser.NewParser(parser.Options{})
-	engine      = promql.NewEngine(promql.EngineOpts{
-		MaxSamples:               maxSamples,
-		Timeout:                  queryTimeout,
-		LookbackDelta:            defaultInterval * lookbackIntervals,
-		EnableAtModifier:         true,
-		EnableNegativeOffset:     true,
-		Parser:                   queryParser,
-		NoStepSubqueryIntervalFn: func(int64) int64 { return defaultInterval.Milliseconds() },
+	// sharedEngine is created on first use, because its metrics take 290 KiB in every program of the executable.
+	sharedEngine = sync.OnceValue(func() *promql.Engine {
+		return promql.NewEngine(promql.EngineOpts{
+			MaxSamples:               maxSamples,
+			Timeout:                  queryTimeout,
+			LookbackDelta:            defaultInterval * lookbackIntervals,
+			EnableAtModifier:         true,
+			EnableNegativeOffset:     true,
+			Parser:                   queryParser,
+			NoStepSubqueryIntervalFn: func(int64) int64 { return defaultInterval.Milliseconds() },
+		})
 	})
 )
 
@@ -179,7 +183,7 @@ func (q *query) evaluate(
 	ctx context.Context, stores storeSet, interval time.Duration, now time.Time,
 ) (float64, error) {
 	defer stores.lock()()
-	instantQuery, err := engine.NewInstantQuery(ctx, stores,
+	instantQuery, err := sharedEngine().NewInstantQuery(ctx, stores,
 		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval, nil), q.text, now)
 	if err != nil {
 		return 0, err

@@ -2,7 +2,6 @@ package replicas
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,20 +11,21 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // These patterns match the output of a program whose port is taken. Some programs report the error. Others,
 // such as Express 5, claim to listen and then exit.
 var (
-	portInUsePattern = regexp.MustCompile(
+	portInUsePattern = lazyregexp.MustCompile(
 		`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
-	claimsListeningPattern = regexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
+	claimsListeningPattern = lazyregexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
 	// Lines about a debugger are ignored, because callers do not need its port.
-	debuggerLinePattern = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`)
+	debuggerLinePattern = lazyregexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`)
 )
 
-var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
+var portNumberPattern = lazyregexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 
 // inferConflictingPort infers from a program's output which port it failed to bind, or returns 0. If the
 // output names no busy port, it tries the command's arguments and then knownHardcodedPort: the port that the
@@ -261,6 +261,7 @@ func (f *Fleet) HoldsPort(names []string, port int) bool {
 	if !isListening {
 		return false
 	}
-	pid, _ := ports.FindOwner(socket)
-	return slices.ContainsFunc(processes, func(p *process.Process) bool { return slices.Contains(p.TreePIDs(true), pid) })
+	return slices.ContainsFunc(processes, func(p *process.Process) bool {
+		return len(ports.SocketsHeldBy(p.TreePIDs(true), []ports.Socket{socket})) > 0
+	})
 }
