@@ -138,7 +138,8 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 		Use:   "jobs [JOB]",
 		Short: "List jobs, or the runs of a job",
 		Long: `List each job with its schedules, its next run, and the result and duration of its last run. PROBLEMS
-shows invalid settings, repeated failures and failing schedules. With a name, list the runs of that job.`,
+shows invalid settings, repeated failures and failing schedules. With a name, list the runs of that job:
+the newest 1,000 that have started, and the next 1,000 that are queued.`,
 		Example: cs.examples(
 			"jobs",
 			"jobs report  # the runs of one job"),
@@ -157,6 +158,9 @@ shows invalid settings, repeated failures and failing schedules. With a name, li
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
+			if err == nil && len(args) == 1 {
+				defer noteOmittedRuns(c.ErrOrStderr(), resp)
+			}
 			switch {
 			case isNotFound(err) && len(args) == 1:
 				return e.unknownJobError(ctx, args[0])

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -85,6 +86,24 @@ func runRows(resp []byte) ([][]string, error) {
 		})
 	}
 	return rows, err
+}
+
+// noteOmittedRuns says so if the list of a job's runs has reached one of its limits.
+func noteOmittedRuns(w io.Writer, resp []byte) {
+	var runs []procstatus.ListedRun
+	_ = json.Unmarshal(resp, &runs) // runRows reports the error
+	queuedCount := 0
+	for _, run := range runs {
+		if run.PositionInQueue >= 0 {
+			queuedCount++
+		}
+	}
+	if len(runs)-queuedCount >= job.ListedRuns {
+		fmt.Fprintf(w, "Only the newest %d started runs are listed.\n", job.ListedRuns)
+	}
+	if queuedCount >= job.ListedRuns {
+		fmt.Fprintf(w, "Only the next %d queued runs are listed.\n", job.ListedRuns)
+	}
 }
 
 // formatTicks formats .NET ticks (units of 100 ns since the year 1) as a relative time. It returns "" if

@@ -21,9 +21,8 @@ import (
 const (
 	// maxUnfinishedRuns limits the unfinished runs of all jobs together. A run is one execution of a job.
 	maxUnfinishedRuns = 500_000
-	// defaultListedRuns is the number of runs listed if the caller sets no limit, and maxListedRuns the
-	// largest limit.
-	defaultListedRuns, maxListedRuns = 1_000, 10_000
+	// maxListedRuns is the largest limit that a caller may set instead of job.ListedRuns.
+	maxListedRuns = 10_000
 	// maxQueuedRunsPerJobForScaler limits the queued runs of one job that are reported to the scaler.
 	maxQueuedRunsPerJobForScaler = job.MaxParallelRuns
 )
@@ -336,7 +335,7 @@ func runSummaries(runs []*wire.JobRun) []*wire.JobRun {
 func (s *Service) ListRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
 	limit := int(min(r.GetLimit(), maxListedRuns))
 	if limit == 0 {
-		limit = defaultListedRuns
+		limit = job.ListedRuns
 	}
 	resp := &wire.ListJobRunsResponse{}
 	err := s.readJobs(ctx, func(state *jobfsm.State) {

@@ -230,7 +230,7 @@ sections:
   - route: GET /job/{job}
     id: listJobRuns
     summary: List the runs of a job
-    text: Lists the runs that have started, newest first, and then the queued runs.
+    text: Lists up to 1,000 runs that have started, newest first, and then the next 1,000 queued runs.
     responses:
       200: {text: The runs., json: "[]JobRunSummary"}
     problems: [bad-request, not-found, conflict, unavailable]
