@@ -29,6 +29,7 @@ func newBodyHTTPClient(tlsConfig *tls.Config) *http.Client {
 	c := newHTTPClient(tlsConfig)
 	if t, ok := c.Transport.(*http.Transport); ok {
 		t.HTTP2.MaxReceiveBufferPerStream = bodyWindowBytes
+		t.HTTP2.MaxReadFrameSize = bodyWindowBytes // each frame costs both sides a system call
 	}
 	return c
 }
@@ -50,6 +51,7 @@ type Body struct {
 	openAt                  openFunc
 	sizeBytes               uint64
 
+	chunk        []byte       // the last result of Next
 	offset       uint64       // bytes of the body before the next chunk
 	nodeURL      string       // the node that stream reads from
 	stream       *chunkStream // nil if no stream is open
@@ -78,9 +80,11 @@ func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Bod
 }
 
 // Next returns the next chunk, or io.EOF after the last one. If the stream breaks or the leader changes, Next
-// resumes at the current leader, retrying for up to 5 s. Any error that it returns is permanent. Body does
-// not keep chunks that it has returned.
+// resumes at the current leader, retrying for up to 5 s. Any error that it returns is permanent. A chunk is
+// valid until the next call.
 func (b *Body) Next() ([]byte, error) {
+	wire.RecyclePart(b.chunk)
+	b.chunk = nil
 	if b.offset == b.sizeBytes {
 		return nil, io.EOF
 	}
@@ -89,6 +93,7 @@ func (b *Body) Next() ([]byte, error) {
 		data, err := b.receiveChunk()
 		if err == nil {
 			b.offset += uint64(len(data))
+			b.chunk = data
 			return data, nil
 		}
 		if failures == 0 {

@@ -21,7 +21,7 @@ var errChecksum = errors.New("the stored body does not match its checksum")
 
 // ChunkReader reads a stored body in chunks. queueclient.Body implements it.
 type ChunkReader interface {
-	// Next returns the next chunk, or io.EOF after the last.
+	// Next returns the next chunk, which is valid until the next call, or io.EOF after the last.
 	Next() ([]byte, error)
 	// Close stops the reading. It may be called from any goroutine.
 	Close()

@@ -65,7 +65,8 @@ func (s *Service) pinFile(key datafsm.ItemKey, item *datafsm.Item) error {
 	return nil
 }
 
-// ReadFile streams the content of a file to send. It holds one part in memory at a time.
+// ReadFile streams the content of a file to send.
+// It holds one part in memory at a time, and send must not keep it.
 func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send func(chunk []byte) error) (err error) {
 	if err := s.node.ReadBarrier(ctx); err != nil {
 		return err
@@ -85,6 +86,7 @@ func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send fu
 			return err
 		}
 		offset += uint64(len(part)) - offsetInPart
+		wire.RecyclePart(part)
 	}
 	return nil
 }

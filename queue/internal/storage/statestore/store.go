@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Errors from opening and reading the store.
@@ -255,7 +256,7 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 }
 
 // BodyPart returns a copy of one part of a large body. Bodies are stored in parts so that they need not fit in
-// memory. It fails with ErrNotFound, ErrLost or ErrDamaged.
+// memory. It fails with ErrNotFound, ErrLost or ErrDamaged. The caller may pass the copy to wire.RecyclePart.
 func (s *Store) BodyPart(seq uint64, number uint32) ([]byte, error) {
 	part, err := s.lookupPayload(fsm.PartKey(seq, number))
 	if err != nil {
@@ -269,6 +270,9 @@ func (s *Store) lookupPayload(key []byte) ([]byte, error) {
 	if value, found := s.getFromLayers(fsm.BucketPayload, key); found {
 		if value == nil {
 			return nil, ErrNotFound
+		}
+		if len(key) != seqKeySize { // a longer key names a part, which BodyPart gives away
+			return wire.ClonePart(value), nil
 		}
 		return value, nil
 	}
@@ -320,7 +324,7 @@ func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 				return s.readFromLog(r, value)
 			}
 		}
-		value = append([]byte{}, storedValue...)
+		value = wire.ClonePart(storedValue)
 		return err
 	})
 	if err != nil {
