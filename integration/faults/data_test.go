@@ -22,6 +22,14 @@ import (
 
 const dataEdgeCount = 3
 
+// valueIDs are the values whose history must be linearizable.
+var valueIDs = func() (ids []string) {
+	for i := range 20 {
+		ids = append(ids, fmt.Sprint("order-", i))
+	}
+	return ids
+}()
+
 // TestChaosData injects queue faults while callers use values and files through three edges. Values must stay
 // linearizable, a counter with idempotency keys must be exact, and a lock must have one holder. No acknowledged value
 // or file may be lost, and abandoned uploads must leave nothing behind.
@@ -69,7 +77,7 @@ func writeUntilCertain(
 func randomAccess(
 	data harness.DataClient, values *history.Values, knownETags map[string]uint64, useIdempotencyKey bool,
 ) (outcomeUnknown bool) {
-	id := fmt.Sprint("order-", rand.IntN(20))
+	id := valueIDs[rand.IntN(len(valueIDs))]
 	a := history.Access{Verb: history.Verb(rand.IntN(5))}
 	request, headers := "POST sets/"+id, []string(nil)
 	switch a.Verb {
@@ -110,7 +118,7 @@ func randomAccess(
 }
 
 // testDataIsLinearizable kills, pauses and isolates the leader in turn. Half of the clients send idempotency
-// keys.
+// keys, and each edge also gets bursts of reads, which it batches.
 func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet) {
 	chaos := harness.NewChaos(t)
 	values, increments := history.NewValues(), int64(chaos.ChooseSize(1500, 100_000))
@@ -120,6 +128,14 @@ func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.R
 	defer endFaultPhase()
 	var requests, unknownOutcomes, incrementsStarted atomic.Int64
 	interval := time.Duration(chaos.ChooseSize(200, 50)) * time.Millisecond
+	for edge := range dataEdgeCount {
+		data := harness.DataClient{T: t, Cluster: c, Edge: edge}
+		clients.Go(func() {
+			for ; faultPhase.Err() == nil; harness.Sleep(rand.N(interval)) {
+				requests.Add(int64(data.ReadValuesAtOnce(values, valueIDs)))
+			}
+		})
+	}
 	for client := range 64 {
 		data, knownETags := harness.DataClient{T: t, Cluster: c, Edge: client % dataEdgeCount}, map[string]uint64{}
 		clients.Go(func() {
@@ -263,7 +279,8 @@ func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
 		}
 	}
 	var requests sync.WaitGroup
-	for _, request := range []string{"GET sets/old", "GET sets", "GET files/read", "POST sets/old/incr"} {
+	batchedReads := slices.Repeat([]string{"GET sets/old"}, 10)
+	for _, request := range append(batchedReads, "GET sets", "GET files/read", "POST sets/old/incr") {
 		requests.Go(func() { data.Expect(request, "", 503, "SlimData is unavailable") })
 	}
 	requests.Wait()

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -98,6 +99,10 @@ type Client struct {
 	batcher        batcher
 	dataBatcher    batcher // data API writes, kept apart so that they never delay async calls
 	streamBatcher  batcher // stream messages, kept apart for the same reason
+	readBatcher    batcher // reads of small values, which must not wait for a commit
+
+	valueReads        atomic.Int32 // calls of readValue in progress
+	lastValueWasLarge atomic.Bool  // see readValue
 
 	mu                sync.Mutex // guards the fields below
 	nodes             map[string]*node
@@ -153,12 +158,16 @@ func New(o Options) *Client {
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())
 	c.leader.client = c
 	c.leader.distrustedUntil = map[string]time.Time{}
-	for _, b := range []*batcher{&c.batcher, &c.dataBatcher, &c.streamBatcher} {
+	for _, b := range c.batchers() {
 		b.client = c
 		b.batchFilled = notify.NewSignal()
 		b.leaderSeenAt = time.Now()
 	}
 	return c
+}
+
+func (c *Client) batchers() []*batcher {
+	return []*batcher{&c.batcher, &c.dataBatcher, &c.streamBatcher, &c.readBatcher}
 }
 
 func newHTTPClient(tlsConfig *tls.Config) *http.Client {
@@ -190,9 +199,9 @@ func (c *Client) Close() {
 	c.mu.Unlock()
 	c.cancelLifetime()
 	c.goroutines.Wait()
-	c.batcher.failAll(ErrClosed)
-	c.dataBatcher.failAll(ErrClosed)
-	c.streamBatcher.failAll(ErrClosed)
+	for _, b := range c.batchers() {
+		b.failAll(ErrClosed)
+	}
 	c.rpcHTTP.CloseIdleConnections()
 	c.streamHTTP.CloseIdleConnections()
 	c.bodyHTTP.CloseIdleConnections()
@@ -232,11 +241,12 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		// The nil constructors disable gzip, which costs more CPU time than it saves in transfer.
 		connect.WithAcceptCompression("gzip", nil, nil),
 	}
+	chunkOptions := []connect.ClientOption{connect.WithClientOptions(options...), connect.WithCodec(chunkCodec{})}
 	return &node{
 		url:              url,
 		queue:            wireconnect.NewQueueServiceClient(rpcHTTP, url, options...),
 		deliveryStreams:  wireconnect.NewQueueServiceClient(bodyReplacingClient{streamHTTP}, url, options...),
-		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
+		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, chunkOptions...),
 		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
 		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
 		hosts:            wireconnect.NewHostServiceClient(streamHTTP, url, options...),
@@ -246,7 +256,7 @@ func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Cl
 		operatorRequests: wireconnect.NewAskServiceClient(rpcHTTP, url, options...),
 		stats:            wireconnect.NewStatsServiceClient(rpcHTTP, url, options...),
 		data:             wireconnect.NewDataServiceClient(dataHTTP, url, options...),
-		files:            wireconnect.NewDataServiceClient(bodyHTTP, url, options...),
+		files:            wireconnect.NewDataServiceClient(bodyHTTP, url, chunkOptions...),
 		streams:          wireconnect.NewStreamServiceClient(dataHTTP, url, options...),
 	}
 }

@@ -2,6 +2,7 @@ package queueclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -11,24 +12,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// maxUnbatchedReads is how many reads of values may be in progress before further ones are batched. With so few
+// callers, a batch saves little.
+const maxUnbatchedReads = 3
+
 // ForwardDataRequest forwards a request of the /data API (the key-value and file store) to the queue's
 // leader. A write that may have been applied fails with ErrOutcomeUnknown; after any other error, nothing was
 // changed.
 //
-// For a GET or a dry-run upload (r.Trial), it overwrites r.WaitMs with the remaining wait time. Any other
-// request is a write, which the client may still use after returning, so the caller must not modify it.
+// It overwrites a positive r.WaitMs with the remaining wait time. The client may still use a write or a request that
+// IsValueRead after returning, so the caller must not modify those.
 func (c *Client) ForwardDataRequest(
 	ctx context.Context, r *wire.DataRequest,
 ) (*wire.DataResponse, error) {
 	// Trial marks a request that only checks whether an upload would be accepted.
 	isDryRun := r.GetTrial()
-	if r.GetMethod() != http.MethodGet && !isDryRun {
-		return c.writeData(ctx, r)
+	switch {
+	case r.IsValueRead():
+		return c.readValue(ctx, r)
+	case r.GetMethod() == http.MethodGet || isDryRun:
+		return c.readData(ctx, r)
 	}
+	return c.writeData(ctx, r)
+}
+
+// readValue sends concurrent reads in batches, each of which needs only one RPC and one read barrier. A read is never
+// added to a batch that has been sent, so its barrier begins after it was requested.
+//
+// A large value in a batch costs a second round trip, so reads are not batched while they return large values.
+func (c *Client) readValue(ctx context.Context, r *wire.DataRequest) (response *wire.DataResponse, err error) {
+	defer func() {
+		c.valueReads.Add(-1)
+		c.lastValueWasLarge.Store(len(response.GetAnswer().GetBody()) > wire.MaxBatchedValueBytes)
+	}()
+	if c.valueReads.Add(1) <= maxUnbatchedReads || c.lastValueWasLarge.Load() {
+		return c.readData(ctx, r)
+	}
+	op := newPendingOp(&wire.Op{Op: &wire.Op_ReadData{ReadData: r}})
+	op.noRetry = true // the batcher would retry without a time limit, unlike readData
+	result, err := c.readBatcher.submit(ctx, op)
+	switch {
+	case errors.Is(err, ErrNoLeader):
+		return nil, fmt.Errorf("reading data: %w", err)
+	case result.GetData() == nil: // the value is large, the leader is older, or the batch has failed
+		return c.readData(ctx, r)
+	}
+	return result.GetData(), nil
+}
+
+// readData sends a read or a dry run in an RPC of its own.
+func (c *Client) readData(ctx context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
 	waitTimeout := time.Duration(r.GetWaitMs()) * time.Millisecond
 	deadline := time.Now().Add(waitTimeout)
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.DataResponse], error) {
-		r.WaitMs = uint64(max(time.Until(deadline), 0).Milliseconds()) // a retry waits only for the remaining time
+		if waitTimeout > 0 { // a retry waits only for the remaining time
+			r.WaitMs = uint64(max(time.Until(deadline), 0).Milliseconds())
+		}
 		return n.data.ReadData(ctx, connect.NewRequest(r))
 	}
 	return callLeader(ctx, c, "reading data", waitTimeout, call)

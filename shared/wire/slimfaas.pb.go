@@ -990,6 +990,7 @@ type Op struct {
 	//	*Op_Publish
 	//	*Op_OrderedAccept
 	//	*Op_OrderedPublish
+	//	*Op_ReadData
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1176,6 +1177,15 @@ func (x *Op) GetOrderedPublish() *PublishMessage {
 	return nil
 }
 
+func (x *Op) GetReadData() *DataRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Op_ReadData); ok {
+			return x.ReadData
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1245,6 +1255,12 @@ type Op_OrderedPublish struct {
 	OrderedPublish *PublishMessage `protobuf:"bytes,42,opt,name=ordered_publish,json=orderedPublish,proto3,oneof"`
 }
 
+type Op_ReadData struct {
+	// read_data is a GET of a value, without a wait. If its result has no data, the value is too large for a batch or
+	// the leader is older, and the edge calls ReadData.
+	ReadData *DataRequest `protobuf:"bytes,70,opt,name=read_data,json=readData,proto3,oneof"`
+}
+
 func (*Op_Accept) isOp_Op() {}
 
 func (*Op_AcceptFrame) isOp_Op() {}
@@ -1276,6 +1292,8 @@ func (*Op_Publish) isOp_Op() {}
 func (*Op_OrderedAccept) isOp_Op() {}
 
 func (*Op_OrderedPublish) isOp_Op() {}
+
+func (*Op_ReadData) isOp_Op() {}
 
 // OrderedAccept enqueues a call that starts only after the function's earlier calls with the same key have finished.
 type OrderedAccept struct {
@@ -1347,8 +1365,8 @@ type OpResult struct {
 	// stream, and has no payload because the edge still has that. Until this result arrives, the edge lists the call as
 	// held with fence 0.
 	Run *Grant `protobuf:"bytes,6,opt,name=run,proto3" json:"run,omitempty"`
-	// data is the HTTP response to write_data. If it is set, any code other than CODE_OK means that nothing was written.
-	// For publish, it is the refusal.
+	// data is the HTTP response to write_data or read_data. If it is set, any code other than CODE_OK means that nothing
+	// was written. For publish, it is the refusal.
 	Data *DataResponse `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
 	// reason gives the cause of CODE_FULL.
 	Reason        Reason     `protobuf:"varint,15,opt,name=reason,proto3,enum=slimfaas.v1.Reason" json:"reason,omitempty"`
@@ -11527,7 +11545,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rSubmitRequest\x12!\n" +
 	"\x03ops\x18\x01 \x03(\v2\x0f.slimfaas.v1.OpR\x03ops\"A\n" +
 	"\x0eSubmitResponse\x12/\n" +
-	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\xc9\a\n" +
+	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\x82\b\n" +
 	"\x02Op\x12-\n" +
 	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptH\x00R\x06accept\x12=\n" +
 	"\faccept_frame\x18\x02 \x01(\v2\x18.slimfaas.v1.AcceptFrameH\x00R\vacceptFrame\x123\n" +
@@ -11547,7 +11565,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"write_data\x18\x14 \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\twriteData\x127\n" +
 	"\apublish\x18( \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\apublish\x12C\n" +
 	"\x0eordered_accept\x18) \x01(\v2\x1a.slimfaas.v1.OrderedAcceptH\x00R\rorderedAccept\x12F\n" +
-	"\x0fordered_publish\x18* \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\x0eorderedPublishB\x04\n" +
+	"\x0fordered_publish\x18* \x01(\v2\x1b.slimfaas.v1.PublishMessageH\x00R\x0eorderedPublish\x127\n" +
+	"\tread_data\x18F \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\breadDataB\x04\n" +
 	"\x02op\"_\n" +
 	"\rOrderedAccept\x12+\n" +
 	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptR\x06accept\x12!\n" +
@@ -12739,173 +12758,174 @@ var file_slimfaas_proto_depIdxs = []int32{
 	151, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
 	151, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	20,  // 18: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
-	0,   // 19: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	42,  // 20: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	152, // 21: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
-	2,   // 22: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
-	1,   // 23: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
-	3,   // 24: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
-	3,   // 25: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
-	4,   // 26: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	31,  // 27: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
-	0,   // 28: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	37,  // 29: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	38,  // 30: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	47,  // 31: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	40,  // 32: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	50,  // 33: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	41,  // 34: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	42,  // 35: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	45,  // 36: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	46,  // 37: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	48,  // 38: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	49,  // 39: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	14,  // 40: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	53,  // 41: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	38,  // 42: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	39,  // 43: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	50,  // 44: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	39,  // 45: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
-	5,   // 46: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
-	0,   // 47: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	51,  // 48: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	52,  // 49: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	54,  // 50: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	59,  // 51: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	59,  // 52: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
-	6,   // 53: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	63,  // 54: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	64,  // 55: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	65,  // 56: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	66,  // 57: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	147, // 58: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
-	4,   // 59: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	80,  // 60: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	70,  // 61: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	72,  // 62: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	73,  // 63: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	74,  // 64: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	77,  // 65: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	79,  // 66: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	100, // 67: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	123, // 68: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	148, // 69: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
-	71,  // 70: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
-	7,   // 71: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
-	75,  // 72: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	78,  // 73: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	69,  // 74: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	83,  // 75: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
-	80,  // 76: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	92,  // 77: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	93,  // 78: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	94,  // 79: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	101, // 80: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	76,  // 81: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	9,   // 82: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	99,  // 83: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	102, // 84: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	100, // 85: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	98,  // 86: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	97,  // 87: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	96,  // 88: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	10,  // 89: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	105, // 90: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	105, // 91: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	104, // 92: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 93: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 94: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	102, // 95: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	103, // 96: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 97: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	149, // 98: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 99: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	107, // 100: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	94,  // 101: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	106, // 102: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 103: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	101, // 104: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 105: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 106: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	116, // 107: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	114, // 108: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	115, // 109: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	115, // 110: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	125, // 111: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	124, // 112: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	124, // 113: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	118, // 114: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	117, // 115: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	120, // 116: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 117: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	123, // 118: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 119: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	134, // 120: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 121: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	133, // 122: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	153, // 123: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	132, // 124: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	131, // 125: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	129, // 126: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	128, // 127: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	127, // 128: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	127, // 129: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 130: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 131: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	130, // 132: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	130, // 133: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 134: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	136, // 135: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	135, // 136: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 137: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	140, // 138: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 139: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	154, // 140: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	144, // 141: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	146, // 142: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 143: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 144: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 145: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 146: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 147: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 148: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 149: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	67,  // 150: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 151: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 152: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	150, // 153: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	155, // 154: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	108, // 155: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 156: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 157: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 158: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 159: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 160: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 161: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 162: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 163: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 164: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 165: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 166: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 167: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	126, // 168: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 169: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 170: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	152, // 171: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 172: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	109, // 173: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 174: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 175: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 176: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 177: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 178: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 179: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	162, // [162:180] is the sub-list for method output_type
-	144, // [144:162] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	150, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
+	20,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
+	0,   // 20: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
+	42,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	152, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	2,   // 23: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
+	1,   // 24: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
+	3,   // 25: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
+	3,   // 26: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
+	4,   // 27: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
+	31,  // 28: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	0,   // 29: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
+	37,  // 30: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	38,  // 31: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	47,  // 32: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	40,  // 33: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	50,  // 34: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	41,  // 35: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	42,  // 36: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	45,  // 37: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	46,  // 38: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	48,  // 39: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	49,  // 40: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	14,  // 41: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	53,  // 42: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	38,  // 43: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	39,  // 44: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	50,  // 45: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	39,  // 46: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	5,   // 47: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
+	0,   // 48: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
+	51,  // 49: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	52,  // 50: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	54,  // 51: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	59,  // 52: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	59,  // 53: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	6,   // 54: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
+	63,  // 55: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	64,  // 56: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	65,  // 57: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	66,  // 58: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	147, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	80,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	72,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	73,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	74,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	77,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	79,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	100, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	123, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	148, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	71,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
+	7,   // 72: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
+	75,  // 73: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	78,  // 74: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	69,  // 75: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	83,  // 76: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
+	80,  // 77: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	92,  // 78: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	93,  // 79: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	94,  // 80: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	101, // 81: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	76,  // 82: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	9,   // 83: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	99,  // 84: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	102, // 85: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	100, // 86: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	98,  // 87: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	97,  // 88: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	96,  // 89: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	10,  // 90: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	105, // 91: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	105, // 92: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	104, // 93: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 94: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 95: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	102, // 96: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	103, // 97: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 98: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	149, // 99: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 100: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	107, // 101: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	94,  // 102: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	106, // 103: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 104: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	101, // 105: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 106: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 107: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	116, // 108: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	114, // 109: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	115, // 110: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	115, // 111: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	125, // 112: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	124, // 113: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	124, // 114: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	118, // 115: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	117, // 116: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	120, // 117: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 118: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	123, // 119: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 120: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	134, // 121: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 122: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	133, // 123: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	153, // 124: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	132, // 125: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	131, // 126: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	129, // 127: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	128, // 128: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	127, // 129: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	127, // 130: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 131: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 132: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	130, // 133: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	130, // 134: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 135: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	136, // 136: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	135, // 137: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 138: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	140, // 139: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 140: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	154, // 141: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	144, // 142: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	146, // 143: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 144: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 145: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 146: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 147: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 148: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 149: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 150: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 151: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 152: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 153: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	150, // 154: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	155, // 155: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	108, // 156: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 157: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 158: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 159: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 160: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 161: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 162: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 163: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 164: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 165: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 166: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 167: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 168: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	126, // 169: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 170: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 171: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	152, // 172: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 173: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	109, // 174: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 175: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 176: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 177: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 178: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 179: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 180: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	163, // [163:181] is the sub-list for method output_type
+	145, // [145:163] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12933,6 +12953,7 @@ func file_slimfaas_proto_init() {
 		(*Op_Publish)(nil),
 		(*Op_OrderedAccept)(nil),
 		(*Op_OrderedPublish)(nil),
+		(*Op_ReadData)(nil),
 	}
 	file_slimfaas_proto_msgTypes[21].OneofWrappers = []any{
 		(*DeliverUp_Hello)(nil),

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"strconv"
 	"sync/atomic"
@@ -45,7 +46,7 @@ type Node interface {
 	View(read func(*fsm.Machine))
 	// Payload returns the content stored on disk, in one piece, under a sequence number.
 	Payload(seq uint64) ([]byte, error)
-	// BodyPart returns one part of the large file stored under a sequence number.
+	// BodyPart returns a copy of one part of the large file stored under a sequence number.
 	BodyPart(seq uint64, number uint32) ([]byte, error)
 	// CallRejectionReason explains why no async calls are accepted (the disk is nearly full), or returns ""
 	// if they are.
@@ -138,7 +139,23 @@ func (s *Service) Read(ctx context.Context, req *wire.DataRequest) (*wire.DataRe
 	case r.itemID == "":
 		err = r.serveList(ctx)
 	default:
-		err = r.serveItem(ctx)
+		err = r.serveItem(ctx, math.MaxUint64, readBarrier)
+	}
+	return r.buildResponse(err)
+}
+
+// ErrValueTooLarge means that a value exceeds the limit of ReadValue.
+var ErrValueTooLarge = errors.New("the value is too large for a batch")
+
+// ReadValue is like Read for a request that IsValueRead, and whose value has at most maxBytes. It calls readBarrier
+// instead of Node.ReadBarrier, so that the reads of a batch can share one.
+func (s *Service) ReadValue(
+	ctx context.Context, req *wire.DataRequest, maxBytes uint64, readBarrier func() error,
+) (*wire.DataResponse, error) {
+	r := s.newRequest(req)
+	err := r.checkTableSupported(readBarrier)
+	if err == nil {
+		err = r.serveItem(ctx, maxBytes, readBarrier)
 	}
 	return r.buildResponse(err)
 }

@@ -22,8 +22,8 @@ const maxLongPollDuration = time.Minute
 
 // serveItem responds with an item, which is a value or a file, depending on the request's table. If the
 // request has a wait time, it is a long poll: with If-None-Match it waits until the response would not be a
-// 304, and without it until the item exists.
-func (r *dataRequest) serveItem(ctx context.Context) error {
+// 304, and without it until the item exists. It returns ErrValueTooLarge instead of more than maxBytes.
+func (r *dataRequest) serveItem(ctx context.Context, maxBytes uint64, readBarrier func() error) error {
 	if err := r.checkID(); err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	deadline := time.Now().Add(
 		time.Duration(min(r.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))) * time.Millisecond)
 	// Wait until the local state includes every write committed so far.
-	if err := s.node.ReadBarrier(ctx); err != nil {
+	if err := readBarrier(); err != nil {
 		return err
 	}
 	// An ETag of 0 means that the item does not exist.
@@ -60,6 +60,9 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		if isNotModified {
 			r.w.WriteHeader(http.StatusNotModified)
 			return nil
+		}
+		if item.Size > maxBytes {
+			return ErrValueTooLarge
 		}
 		err := r.writeContent(key, &item)
 		if err == nil {

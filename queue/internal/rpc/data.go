@@ -27,6 +27,41 @@ func (s *Server) ReadData(
 	return connect.NewResponse(resp), nil
 }
 
+// readData serves a read of a value within a Submit request. It leaves the result without data if the value is large,
+// or the batch's response has become so: the edge then reads it with ReadData, where it holds up no other read.
+func (su *submission) readData(ctx context.Context, r *wire.DataRequest, opIndex int) error {
+	if !r.IsValueRead() {
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "a batch can read only values, and without a wait")
+		return nil
+	}
+	maxBytes := min(wire.MaxBatchedValueBytes, max(wire.MaxBatchBytes-su.readBytes, 0))
+	response, err := su.server.data.ReadValue(ctx, r, uint64(maxBytes), func() error { return su.readBarrier(ctx) })
+	switch {
+	case errors.Is(err, dataapi.ErrValueTooLarge):
+		su.refuseOps(opIndex, 1, wire.Code_CODE_TOO_LARGE, "")
+	case err != nil:
+		return err
+	default:
+		su.readBytes += len(response.GetAnswer().GetBody())
+		su.results[opIndex] = &wire.OpResult{
+			Code: wire.Code_CODE_OK,
+			Data: response,
+		}
+	}
+	return nil
+}
+
+// readBarrier calls Node.ReadBarrier once for the whole request. That is enough, because all its operations had
+// arrived before the barrier began.
+func (su *submission) readBarrier(ctx context.Context) error {
+	if su.readBarrierDone {
+		return nil
+	}
+	err := su.server.config.Node.ReadBarrier(ctx)
+	su.readBarrierDone = err == nil
+	return err
+}
+
 // addDataWrite adds a write of the /data API to the batch of Raft commands that su, one Submit request, is
 // building, or refuses it. opIndex is the position of the write among the request's operations.
 func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opIndex int) error {
@@ -34,13 +69,7 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 	// PrepareWrite returns either the write or the HTTP response that refuses it. If it needs up-to-date state to
 	// validate the write, it runs the callback, whose read barrier waits until all committed entries are
 	// applied.
-	write, refusal, err := su.server.data.PrepareWrite(r, func() error {
-		if su.readBarrierDone { // all writes of the batch arrived before the first barrier, so one is enough
-			return nil
-		}
-		su.readBarrierDone = true
-		return su.server.config.Node.ReadBarrier(ctx)
-	})
+	write, refusal, err := su.server.data.PrepareWrite(r, func() error { return su.readBarrier(ctx) })
 	switch {
 	case err != nil:
 		return err

@@ -29,7 +29,8 @@ const (
 func roleOfOp(op *wire.Op) string {
 	switch op := op.GetOp().(type) {
 	case *wire.Op_Accept, *wire.Op_AcceptFrame, *wire.Op_PutPart, *wire.Op_DropUpload, *wire.Op_Callback, *wire.Op_Cancel,
-		*wire.Op_SetScale, *wire.Op_WriteData, *wire.Op_Publish, *wire.Op_OrderedAccept, *wire.Op_OrderedPublish:
+		*wire.Op_SetScale, *wire.Op_WriteData, *wire.Op_ReadData, *wire.Op_Publish, *wire.Op_OrderedAccept,
+		*wire.Op_OrderedPublish:
 		return RoleEdge
 	case *wire.Op_AcquireLock, *wire.Op_ReleaseLock, *wire.Op_RecordActivity:
 		return RoleScaler

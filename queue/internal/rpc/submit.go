@@ -87,6 +87,7 @@ type submission struct {
 	cachedRejectionReason   string // result of Node.CallRejectionReason
 
 	readBarrierDone bool // Node.ReadBarrier has succeeded during this request
+	readBytes       int  // of the values that readData has put into results
 
 	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
 
@@ -127,6 +128,8 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 		su.addDropUpload(op.DropUpload, opIndex)
 	case *wire.Op_WriteData:
 		return 1, su.addDataWrite(ctx, op.WriteData, opIndex)
+	case *wire.Op_ReadData:
+		return 1, su.readData(ctx, op.ReadData, opIndex)
 	case *wire.Op_Publish:
 		return 1, su.addPublish(ctx, op.Publish, opIndex)
 	case *wire.Op_OrderedPublish:

@@ -397,7 +397,7 @@ func (UnimplementedQueueServiceHandler) ReadPayload(context.Context, *connect.Re
 // DataServiceClient is a client for the slimfaas.v1.DataService service.
 type DataServiceClient interface {
 	// ReadData forwards a GET of /data, or a dry run of a write, and returns the leader's HTTP response. Writes are sent
-	// in batches, as Op.write_data.
+	// in batches, as Op.write_data, and so are concurrent reads of small values, as Op.read_data.
 	ReadData(context.Context, *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error)
 	// ReadFile streams the parts of a file from an offset to its end, at the edge's pace.
 	ReadFile(context.Context, *connect.Request[wire.ReadFileRequest]) (*connect.ServerStreamForClient[wire.ReadPayloadResponse], error)
@@ -448,7 +448,7 @@ func (c *dataServiceClient) ReadFile(ctx context.Context, req *connect.Request[w
 // DataServiceHandler is an implementation of the slimfaas.v1.DataService service.
 type DataServiceHandler interface {
 	// ReadData forwards a GET of /data, or a dry run of a write, and returns the leader's HTTP response. Writes are sent
-	// in batches, as Op.write_data.
+	// in batches, as Op.write_data, and so are concurrent reads of small values, as Op.read_data.
 	ReadData(context.Context, *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error)
 	// ReadFile streams the parts of a file from an offset to its end, at the edge's pace.
 	ReadFile(context.Context, *connect.Request[wire.ReadFileRequest], *connect.ServerStream[wire.ReadPayloadResponse]) error

@@ -39,7 +39,7 @@ func (d Routes) waitForChange(
 	if info.Family != route.File && hasSingleIfNoneMatch(request) {
 		response, err = d.waitOnSharedWatch(ctx, request, wait)
 	} else {
-		request.WaitMs = uint64(wait.Milliseconds())
+		request.WaitMs = uint64(max(wait.Milliseconds(), 1)) // without a wait, the client may keep the request
 		response, err = d.Queue.ForwardDataRequest(ctx, request)
 		request.WaitMs = 0
 	}
