@@ -5,6 +5,6 @@
 // result is printed on a line that starts with the word "figure", with its ratio to a peer's result and
 // whether that ratio meets the benchmark's threshold.
 //
-// Run the suite with `make bench`; docs/development/testing.md explains the output. The tests need the build tag
-// "bench".
+// `make bench-features` times every feature in a few minutes, and `make bench` runs the longer comparisons;
+// docs/development/testing.md explains the output. The tests need the build tag "bench".
 package bench

@@ -37,12 +37,15 @@ var errWrongEcho = errors.New("the echo differs from the message")
 // TestBenchEdgeMessages compares the edge with other proxies on WebSocket messages and unary gRPC calls. Both ends
 // are gorilla/websocket or grpc-go, and one request is a message and its echo.
 func TestBenchEdgeMessages(t *testing.T) {
-	compareProxies(t, messageRows, func(t *testing.T) string {
-		addr := "127.0.0.1:" + freePorts(t, 1)[0]
-		_, waitUntilReady := startProgram(t, "echo", addr)
-		waitUntilReady()
-		return addr
-	})
+	compareProxies(t, messageRows, startEchoFunction)
+}
+
+// startEchoFunction starts the function behind the proxies, and returns its address.
+func startEchoFunction(t *testing.T) string {
+	addr := "127.0.0.1:" + freePorts(t, 1)[0]
+	_, waitUntilReady := startProgram(t, "echo", addr)
+	waitUntilReady()
+	return addr
 }
 
 // runWebSockets loads the target with one WebSocket per caller.

@@ -35,16 +35,22 @@ type jetStreamPeer struct {
 // consumers is FUNCTION,LIMIT,URL, and makes the gateway deliver that function's calls.
 func startPeer(t *testing.T, fsyncPolicy string, consumers ...string) *jetStreamPeer {
 	t.Helper()
+	return startPeerWithNodes(t, peerNodes, fsyncPolicy, consumers...)
+}
+
+// startPeerWithNodes is like startPeer, with another number of nodes.
+func startPeerWithNodes(t *testing.T, nodes int, fsyncPolicy string, consumers ...string) *jetStreamPeer {
+	t.Helper()
 	dir := t.TempDir()
-	ports := freePorts(t, 2*peerNodes+1)
-	clientPorts, routePorts, gateway := ports[:peerNodes], ports[peerNodes:2*peerNodes], ports[2*peerNodes]
+	ports := freePorts(t, 2*nodes+1)
+	clientPorts, routePorts, gateway := ports[:nodes], ports[nodes:2*nodes], ports[2*nodes]
 	p := &jetStreamPeer{gatewayAddr: "127.0.0.1:" + gateway}
 	var readyWaiters []func()
 	launch := func(args ...string) {
 		pid, waitUntilReady := startProgram(t, "peer", args...)
 		p.pids, readyWaiters = append(p.pids, pid), append(readyWaiters, waitUntilReady)
 	}
-	for i := range peerNodes {
+	for i := range nodes {
 		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clientPorts[i], routePorts[i],
 			strings.Join(routePorts, ","), fsyncPolicy)
 	}
@@ -53,7 +59,7 @@ func startPeer(t *testing.T, fsyncPolicy string, consumers ...string) *jetStream
 	}
 	p.leaderURL = createStream(t, clientPorts)
 	launch(append([]string{"gateway", p.gatewayAddr, p.leaderURL}, consumers...)...)
-	readyWaiters[peerNodes]()
+	readyWaiters[nodes]()
 	return p
 }
 
@@ -74,7 +80,7 @@ func createStream(t *testing.T, clientPorts []string) string {
 		Name:     "CALLS",
 		Subjects: []string{"calls.>"},
 		Storage:  nats.FileStorage,
-		Replicas: peerNodes,
+		Replicas: len(clientPorts),
 	}
 	var leaderURL string
 	err = testkit.Poll(t.Context(), 30*time.Second, 100*time.Millisecond, func() error {
@@ -85,8 +91,12 @@ func createStream(t *testing.T, clientPorts []string) string {
 		if err != nil {
 			return err
 		}
+		if len(clientPorts) == 1 {
+			leaderURL = conn.ConnectedUrl()
+			return nil
+		}
 		group := info.Cluster
-		if group == nil || len(group.Replicas) != peerNodes-1 || !strings.HasPrefix(group.Leader, "n") {
+		if group == nil || len(group.Replicas) != len(clientPorts)-1 || !strings.HasPrefix(group.Leader, "n") {
 			return fmt.Errorf("no leader or missing replicas: %+v", group)
 		}
 		leaderURL = "nats://127.0.0.1:" + clientPorts[group.Leader[1]-'0']

@@ -1,11 +1,19 @@
 # Benchmarks. Included by the root Makefile.
-.PHONY: bench bench-queue bench-backlog bench-edge bench-scale bench-ordering
+.PHONY: bench bench-features bench-queue bench-backlog bench-edge bench-scale bench-ordering
 figures = grep --line-buffered -vE '^(=== | *--- |PASS|\?)'
 bench_test = cd integration && SLIMFAAS_BIN=$(root)/bin go test -tags bench -count=1 -v ./bench
 # With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
 AGAINST := $(if $(BASE),-against $(base_dir))
 
 bench: bench-queue bench-edge ## benchmark against other software on this machine (docs/reference/benchmarks.md)
+# These defaults keep a run of all rows under six minutes.
+feature_rounds = $(if $(filter file,$(origin ROUNDS)),3,$(ROUNDS))
+feature_length = $(if $(filter file,$(origin LENGTH)),400ms,$(LENGTH))
+bench-features: build $(BASE_BIN) ## time every feature beside a peer; ROWS=value,file-get, LENGTH=400ms, ROUNDS=3, BASE=REF or BEFORE=dir, UPDATE=1
+	@$(bench_test) -timeout 60m -run '^TestBenchFeatures$$' -args -rounds $(feature_rounds) -length $(feature_length) \
+	  -row '$(ROWS)' -command 'make bench-features ROUNDS=$(feature_rounds) LENGTH=$(feature_length)' \
+	  $(if $(BEFORE),-against '$(abspath $(BEFORE))',$(AGAINST)) \
+	  $(if $(UPDATE),-page $(root)/docs/reference/benchmarks.md) | $(figures)
 bench-queue: build $(BASE_BIN) ## benchmark the queue against JetStream or BASE=REF; LENGTH=3s, ROUNDS=5
 	@$(bench_test) -timeout 20m -run '^TestBenchQueue' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)

@@ -47,7 +47,7 @@ func TestBenchEdgeTCPBulk(t *testing.T) {
 		order: []string{slimFaasContender, haproxy, haproxySplice},
 		startFuncs: map[string]func(*testing.T, string) *proxyTarget{
 			slimFaasContender: func(t *testing.T, _ string) *proxyTarget {
-				return startTCPEdge(t, fmt.Sprintf(`[%q, "127.0.0.1:{port}"]`, filepath.Join(programDir, "backend")))
+				return startTCPEdge(t, "", fmt.Sprintf(`[%q, "127.0.0.1:{port}"]`, filepath.Join(programDir, "backend")))
 			},
 			haproxy: func(t *testing.T, backend string) *proxyTarget { return startTCPHAProxy(t, backend, "") },
 			haproxySplice: func(t *testing.T, backend string) *proxyTarget {
@@ -73,7 +73,7 @@ func TestBenchEdgeTCPRedis(t *testing.T) {
 			backend := startRedis(t)
 			order := []string{slimFaasContender, haproxy}
 			targets := map[string]*proxyTarget{
-				slimFaasContender: startTCPEdge(t, redisCommand(t)), haproxy: startTCPHAProxy(t, backend, ""),
+				slimFaasContender: startTCPEdge(t, "", redisCommand(t)), haproxy: startTCPHAProxy(t, backend, ""),
 			}
 			parts := map[string]samples{}
 			for range slicesPerInterval {
@@ -97,7 +97,7 @@ func TestBenchEdgeTCPRedis(t *testing.T) {
 func TestBenchEdgeTCPIdleMemory(t *testing.T) {
 	skipWithout(t, "redis-server")
 	const connections = 4000
-	target := startTCPEdge(t, redisCommand(t))
+	target := startTCPEdge(t, "", redisCommand(t))
 	request := fmt.Sprintf("SET k %s\r\n", strings.Repeat("x", 16<<10))
 	before := harness.ResidentMiB(t, target.pids[0])
 	for range connections {
@@ -112,7 +112,7 @@ func TestBenchEdgeTCPIdleMemory(t *testing.T) {
 // its start to its first reply.
 func TestBenchEdgeTCPColdConnection(t *testing.T) {
 	skipWithout(t, "redis-server")
-	c, address := startTCPFunction(t, redisCommand(t), 1)
+	c, address := startTCPFunction(t, "", redisCommand(t), 1)
 	var throughEdge, alone []float64
 	for range 3 * *rounds {
 		c.Eventually(time.Minute, "it sleeps", harness.AsleepCondition(c, "bench"))
@@ -142,11 +142,13 @@ func skipWithout(t *testing.T, programs ...string) {
 }
 
 // startTCPFunction starts a local stack with one function behind a TCP port, and returns that port's address.
-func startTCPFunction(t *testing.T, commandYAML string, idleSeconds int) (*cluster.Cluster, string) {
+// programs is the directory of the binaries, or empty for those under test.
+func startTCPFunction(t *testing.T, programs, commandYAML string, idleSeconds int) (*cluster.Cluster, string) {
 	t.Helper()
 	port := strconv.Itoa(cluster.ReservePortRange(t, 1))
 	c := cluster.Start(t, cluster.Options{
-		Env: []string{"LOG_LEVEL=warn", "EDGE_PROFILE=true", "EDGE_LISTEN_PORTS=" + port},
+		Programs: programs,
+		Env:      []string{"LOG_LEVEL=warn", "EDGE_PROFILE=true", "EDGE_LISTEN_PORTS=" + port},
 		Functions: fmt.Sprintf(`  bench:
     command: %s
     health: {tcp: true}
@@ -163,9 +165,9 @@ func redisCommand(t *testing.T) string {
 
 // startTCPEdge starts a function and wakes it. A TCP port leads only to a process that the stack has started, so the
 // edge gets its own instance of the server.
-func startTCPEdge(t *testing.T, commandYAML string) *proxyTarget {
+func startTCPEdge(t *testing.T, programs, commandYAML string) *proxyTarget {
 	t.Helper()
-	c, address := startTCPFunction(t, commandYAML, 3600)
+	c, address := startTCPFunction(t, programs, commandYAML, 3600)
 	harness.WaitForReadyReplicas(c, "bench", 1)
 	return &proxyTarget{
 		addr:       address,

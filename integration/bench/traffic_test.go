@@ -204,7 +204,7 @@ func (row trafficRow) measureRound(t *testing.T, running []runningProxy, results
 	}
 }
 
-// reportTraffic prints the medians of every proxy, the result lines, and the table of docs/reference/benchmarks.md.
+// reportTraffic prints the medians of every proxy, the result lines, and a Markdown table.
 func reportTraffic(rows []trafficRow, results map[string]samplesByProxy) {
 	fmt.Printf("\nApplication traffic, %d alternating rounds of %v, medians\n", *rounds, *measureDuration)
 	measured := results[rows[0].name].measuredProxies()
@@ -250,16 +250,18 @@ func reportTraffic(rows []trafficRow, results map[string]samplesByProxy) {
 	printMarkdownTable(table)
 }
 
-// printMarkdownTable prints rows as a table for the manual. The first row is the heading.
-func printMarkdownTable(rows [][]string) {
-	fmt.Println()
+// printMarkdownTable prints rows as a Markdown table. The first row is the heading.
+func printMarkdownTable(rows [][]string) { fmt.Print("\n", formatMarkdownTable(rows), "\n") }
+
+func formatMarkdownTable(rows [][]string) string {
+	var table strings.Builder
 	for i, row := range rows {
-		fmt.Println("| " + strings.Join(row, " | ") + " |")
+		fmt.Fprintln(&table, "| "+strings.Join(row, " | ")+" |")
 		if i == 0 {
-			fmt.Println(strings.Repeat("|---", len(row)) + "|")
+			fmt.Fprintln(&table, strings.Repeat("|---", len(row))+"|")
 		}
 	}
-	fmt.Println()
+	return table.String()
 }
 
 // formatThousands formats a rate with a thousands separator.

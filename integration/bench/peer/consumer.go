@@ -31,9 +31,10 @@ func startConsumer(ctx context.Context, conn *nats.Conn, spec string) error {
 	if err != nil {
 		return err
 	}
+	subject, _, _ := strings.Cut(function, "-")
 	consumer, err := js.CreateOrUpdateConsumer(ctx, "CALLS", jetstream.ConsumerConfig{
 		Durable:       function,
-		FilterSubject: "calls." + function,
+		FilterSubject: "calls." + subject,
 		AckPolicy:     jetstream.AckExplicitPolicy,
 		MaxAckPending: limit,
 		AckWait:       2 * time.Minute,

@@ -5,6 +5,7 @@
 //	peer gateway ADDRESS NATS-URL [FUNCTION,LIMIT,URL]...
 //
 // For each function in its arguments, the gateway also delivers the stored calls to URL, at most LIMIT at a time.
+// The functions NAME-0, NAME-1 and so on each get all calls to NAME, like the subscribers of a stream.
 //
 // It prints "ready" once it has started, and exits on SIGTERM. The gateway may print it just before it listens, so
 // clients must retry their first connection.
@@ -69,10 +70,12 @@ func runServer(ctx context.Context, args []string) error {
 		JetStream:  true,
 		StoreDir:   args[1],
 		SyncAlways: args[5] == "always",
-		Cluster:    server.ClusterOpts{Name: "peer", Host: "127.0.0.1", Port: routePort},
 	}
-	for port := range strings.SplitSeq(args[4], ",") {
-		options.Routes = append(options.Routes, &url.URL{Scheme: "nats", Host: "127.0.0.1:" + port})
+	if routePorts := strings.Split(args[4], ","); len(routePorts) > 1 {
+		options.Cluster = server.ClusterOpts{Name: "peer", Host: "127.0.0.1", Port: routePort}
+		for _, port := range routePorts {
+			options.Routes = append(options.Routes, &url.URL{Scheme: "nats", Host: "127.0.0.1:" + port})
+		}
 	}
 	s, err := server.NewServer(options)
 	if err != nil {

@@ -1,0 +1,121 @@
+//go:build bench
+
+package bench
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// The lines of a page between which -page puts the table.
+const (
+	tableBegin = "<!-- begin: make bench-features -->\n"
+	tableEnd   = "<!-- end: make bench-features -->\n"
+)
+
+// report prints the table for the manual, and the comparison with the programs of -against.
+func (table *featureTable) report(t *testing.T) {
+	version, err := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "--version").Output()
+	harness.Must(t, err)
+	words := strings.Fields(string(version))
+	text := fmt.Sprintf("Measured at commit %s with `%s`, on %s.\n\n", words[len(words)-1], *featuresCommand, table.machine)
+	rows := [][]string{{"Row", "Work", "Speed", "Baseline", "Speed ratio", "CPU time (baseline)", "CPU ratio"}}
+	for _, r := range table.results {
+		rows = append(rows, []string{
+			"`" + r.name + "`", r.title, r.formatSpeed(slimFaasContender), r.baselineTitle,
+			fmt.Sprintf("%.2f", r.samples.medianRatio(baselineContender, rateOf)),
+			fmt.Sprintf("%s (%s)", r.formatCPU(slimFaasContender), r.formatCPU(baselineContender)),
+			fmt.Sprintf("%.2f", r.samples.medianRatio(baselineContender, cpuMicros)),
+		})
+	}
+	text += formatMarkdownTable(rows)
+	if table.idleMiB != nil {
+		text += fmt.Sprintf("\nThe idle stack of `slimfaas up` has %.0f MiB of anonymous memory (row `laptop-memory`).\n",
+			table.idleMiB[slimFaasContender])
+	}
+	fmt.Print("\n", text)
+	if *baseBinDir != "" {
+		table.printComparison()
+	}
+	if *featuresPage != "" {
+		replaceTable(t, *featuresPage, text)
+	}
+}
+
+func (table *featureTable) printComparison() {
+	rows := [][]string{{"Row", "Speed before", "After", "Speed ratio", "CPU time before", "After", "CPU ratio"}}
+	for _, r := range table.results {
+		rows = append(rows, []string{
+			"`" + r.name + "`", r.formatSpeed(baseContender), r.formatSpeed(slimFaasContender),
+			fmt.Sprintf("%.2f", r.samples.medianRatio(baseContender, rateOf)),
+			r.formatCPU(baseContender), r.formatCPU(slimFaasContender),
+			fmt.Sprintf("%.2f", r.samples.medianRatio(baseContender, cpuMicros)),
+		})
+	}
+	fmt.Printf("\nBefore: the programs in %s\n", *baseBinDir)
+	printMarkdownTable(rows)
+	if table.idleMiB != nil {
+		fmt.Printf("laptop-memory: %.1f MiB before, %.1f after\n", table.idleMiB[baseContender], table.idleMiB[slimFaasContender])
+	}
+}
+
+func replaceTable(t *testing.T, path, text string) {
+	if *onlyCase != "" {
+		t.Fatalf("%s is unchanged, because it needs all rows", path)
+	}
+	page, err := os.ReadFile(path)
+	harness.Must(t, err)
+	before, rest, hasBegin := strings.Cut(string(page), tableBegin)
+	_, after, hasEnd := strings.Cut(rest, tableEnd)
+	if !hasBegin || !hasEnd {
+		t.Fatalf("%s lacks the line %q or %q", path, tableBegin, tableEnd)
+	}
+	harness.Must(t, os.WriteFile(path, []byte(before+tableBegin+"\n"+text+"\n"+tableEnd+after), 0o644))
+}
+
+func (r featureResult) formatSpeed(contender string) string {
+	rate := r.samples.median(contender, rateOf)
+	if r.isSequential {
+		return formatDuration(1e6 / rate)
+	}
+	return formatThousands(rate) + "/s"
+}
+
+func (r featureResult) formatCPU(contender string) string {
+	return formatDuration(r.samples.median(contender, cpuMicros))
+}
+
+func formatDuration(micros float64) string {
+	switch {
+	case micros < 1e3:
+		return fmt.Sprintf("%.0f µs", micros)
+	case micros < 1e4:
+		return fmt.Sprintf("%.1f ms", micros/1e3)
+	}
+	return formatThousands(micros/1e3) + " ms"
+}
+
+// describeMachine names the hardware, and the load that other programs put on it.
+func describeMachine() string {
+	model := runtime.GOARCH
+	cpuInfo, _ := os.ReadFile("/proc/cpuinfo") // the architecture is enough
+	if match := regexp.MustCompile(`model name\s*: (.*)`).FindSubmatch(cpuInfo); match != nil {
+		model = string(match[1])
+	}
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // fails only for a bad address
+	const loadScale = 1 << unix.SI_LOAD_SHIFT
+	return fmt.Sprintf("Linux with %d CPUs (%s) and %.0f GiB of memory. The load average before the run was %.1f",
+		runtime.NumCPU(), model, float64(info.Totalram)*float64(info.Unit)/(1<<30), float64(info.Loads[0])/loadScale)
+}
