@@ -73,6 +73,15 @@ func (s *leftoverSearch) scan() (toKill, spared map[int]procInfo) {
 	return toKill, spared
 }
 
+// pauseAfterSweep lets processes that end in quick succession, such as short job runs, share the next sweep. A sweep
+// reads every process of the machine, so the pause keeps sweeps to 5 % of the time. It lasts at most a second.
+func pauseAfterSweep(quit <-chan struct{}, took time.Duration) {
+	select {
+	case <-quit:
+	case <-time.After(min(19*took, time.Second)):
+	}
+}
+
 // killAll kills the processes that are not spared, and repeats until none is left. reap must collect exited children
 // and report whether any remain to be waited for.
 func (s *leftoverSearch) killAll(reap func() bool) error {

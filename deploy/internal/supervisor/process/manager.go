@@ -403,6 +403,7 @@ func (m *Manager) sweepLoop() {
 		case <-m.quit:
 			return
 		case <-m.sweepRequested:
+			startedAt := time.Now()
 			marked, _ := newLeftoverSearch(m.opts.StateDir).scan()
 			for pid := range marked {
 				mark := envValue(pid, envProcessMark)
@@ -412,6 +413,7 @@ func (m *Manager) sweepLoop() {
 				}
 				m.mu.Unlock()
 			}
+			pauseAfterSweep(m.quit, time.Since(startedAt))
 		}
 	}
 }
