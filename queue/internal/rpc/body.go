@@ -125,6 +125,7 @@ func (s *Server) ReadPayload(
 			return err
 		}
 		offsetInPart = 0
+		wire.RecyclePart(data)
 	}
 	return nil
 }
