@@ -1,12 +1,13 @@
 package cli
 
 import (
-	"regexp"
 	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // suggestedCommandPattern matches the start of a command in a server's message, up to its verb.
-var suggestedCommandPattern = regexp.MustCompile("(`|run: )slimfaas ([a-z][a-z-]*)")
+var suggestedCommandPattern = lazyregexp.MustCompile("(`|run: )slimfaas ([a-z][a-z-]*)")
 
 // addSelection adds the flags that select this installation, such as -n, to the commands in text that lack them. It is
 // the fallback for texts that programParameter does not reach: what a scaler or queue node words before anyone asks,

@@ -10,13 +10,13 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -71,7 +71,7 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 }
 
 // unescapedPattern matches a percent escape, or else a character that a path or query cannot contain as it is.
-var unescapedPattern = regexp.MustCompile(`%[[:xdigit:]]{2}|[^\w.~!$&'()*+,;=:@/?\[\]-]`)
+var unescapedPattern = lazyregexp.MustCompile(`%[[:xdigit:]]{2}|[^\w.~!$&'()*+,;=:@/?\[\]-]`)
 
 // pathArg returns the optional PATH argument, args[1], with a leading slash. It returns "/" if there is none. It
 // escapes what would break the request line or be dropped, such as a space or #, and keeps the user's own escapes.

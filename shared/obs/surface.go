@@ -1,16 +1,17 @@
 package obs
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // descPattern extracts the name, constant labels and variable labels from the output of
 // prometheus.Desc.String.
-var descPattern = regexp.MustCompile(
+var descPattern = lazyregexp.MustCompile(
 	`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
 // DescribeMetrics returns one line per metric of the collectors, with its label names.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -21,7 +22,7 @@ const logPollInterval = 200 * time.Millisecond
 
 // lifecycleLinePattern matches the lines that the supervisor (the parent of all local processes) adds to a
 // process's log when that process starts or exits.
-var lifecycleLinePattern = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
+var lifecycleLinePattern = lazyregexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
 
 // logSizes returns the sizes of the logs in dir, by file name. Following starts at these offsets, to skip the
 // output from earlier runs of `slimfaas up`.

@@ -1,20 +1,20 @@
 package up
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/detect"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 var (
 	// databasePattern matches a command line that ends by running a well-known server without HTTP.
-	databasePattern = regexp.MustCompile(`(?:^|;|&&|\n)\s*(?:exec\s+)?(?:\S*/)?` +
+	databasePattern = lazyregexp.MustCompile(`(?:^|;|&&|\n)\s*(?:exec\s+)?(?:\S*/)?` +
 		`(?:redis-server|valkey-server|memcached|postgres|mysqld|mariadbd|mongod)(?: [^;&\n]*)?\s*$`)
-	portReferencePattern = regexp.MustCompile(`\{port\}|\$\{?PORT\b`)
+	portReferencePattern = lazyregexp.MustCompile(`\{port\}|\$\{?PORT\b`)
 )
 
 func isDatabase(f manifest.Function) bool {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -33,7 +33,7 @@ type watchTarget struct {
 }
 
 // watcherCommandPattern matches `--watch`, `tsc -w`, `cargo watch`, `rails tailwindcss:watch` and `yarn watch:css`.
-var watcherCommandPattern = regexp.MustCompile(
+var watcherCommandPattern = lazyregexp.MustCompile(
 	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|` +
 		`webpack)\s(?:.*\s)?-w)(?:\s|$)`)
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,10 +13,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // databaseImage matches the last part of the name of a well-known database's image.
-var databaseImage = regexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|mysql-server|` +
+var databaseImage = lazyregexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|mysql-server|` +
 	`mariadb|mongo(db)?|redis|valkey|memcached)([:@]|$)`)
 
 // composeProject is a Compose file, with the dependencies that the Docker agent would derive from it.

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
@@ -27,8 +27,8 @@ const (
 )
 
 var (
-	containerIDPattern = regexp.MustCompile(`(?m)^[0-9a-f]{12,64}$`)
-	jsonArrayPattern   = regexp.MustCompile(`(?m)^\[`)
+	containerIDPattern = lazyregexp.MustCompile(`(?m)^[0-9a-f]{12,64}$`)
+	jsonArrayPattern   = lazyregexp.MustCompile(`(?m)^\[`)
 	errForcedStop      = errors.New("a forced stop was requested")
 )
 

@@ -2,9 +2,10 @@ package process
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 )
 
 // wrapperNames are shells, build tools and package managers. Bundler is missing because `bundle exec` loads the
@@ -21,8 +22,8 @@ var containerClientNames = []string{"docker", "docker-compose", "nerdctl", "podm
 
 var (
 	// programSuffixPattern matches the version and extension in names such as python3.12 and yarn-4.5.0.cjs.
-	programSuffixPattern = regexp.MustCompile(`(?:-?\d[\d.]*)?(?:\.[cm]?js|\.phar)?$`)
-	sourceFilePattern    = regexp.MustCompile(`\.[cm]?[jt]sx?$`)
+	programSuffixPattern = lazyregexp.MustCompile(`(?:-?\d[\d.]*)?(?:\.[cm]?js|\.phar)?$`)
+	sourceFilePattern    = lazyregexp.MustCompile(`\.[cm]?[jt]sx?$`)
 )
 
 // isWrapper reports whether a command line is that of a program that only launches the application, and cannot be

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -26,10 +27,10 @@ import (
 
 // The scheme registers only the API groups used here. client-go's clientset includes every group, which would
 // quadruple the number of packages to compile and account for half of the binary's size.
+// It is built on first use, because the executable's other programs do not need it.
 var (
-	scheme         = newScheme()
-	codecs         = serializer.NewCodecFactory(scheme)
-	parameterCodec = runtime.NewParameterCodec(scheme)
+	scheme         = sync.OnceValue(newScheme)
+	parameterCodec = sync.OnceValue(func() runtime.ParameterCodec { return runtime.NewParameterCodec(scheme()) })
 )
 
 func newScheme() *runtime.Scheme {
@@ -55,7 +56,7 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 	commonConfig.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(qps, burst)
 	commonConfig.ContentType = runtime.ContentTypeProtobuf
 	commonConfig.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-	commonConfig.NegotiatedSerializer = codecs.WithoutConversion()
+	commonConfig.NegotiatedSerializer = serializer.NewCodecFactory(scheme()).WithoutConversion()
 	httpClient, err := rest.HTTPClientFor(commonConfig)
 	if err != nil {
 		return nil, fmt.Errorf("create API server client: %w", err)
@@ -103,7 +104,7 @@ type resourceClient struct {
 func (c resourceClient) request(o metav1.ListOptions) *rest.Request {
 	o.LabelSelector = c.selector
 	return c.client.Get().NamespaceIfScoped(c.namespace, c.namespace != "").Resource(c.resource).VersionedParams(&o,
-		parameterCodec)
+		parameterCodec())
 }
 
 func (c resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {

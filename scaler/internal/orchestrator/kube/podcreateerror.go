@@ -177,7 +177,7 @@ func (d *Driver) fetchEvents(ctx context.Context, r workloadRef, filter fields.S
 	selector := fields.Set{"involvedObject.kind": r.kind, "involvedObject.name": r.name}
 	maps.Copy(selector, filter)
 	err := d.client.core.Get().Namespace(r.namespace).Resource("events").
-		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, parameterCodec).Do(ctx).Into(&events)
+		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, parameterCodec()).Do(ctx).Into(&events)
 	if err != nil {
 		return nil, fmt.Errorf("list the events of %s %s: %w", r.kind, r.name, err)
 	}

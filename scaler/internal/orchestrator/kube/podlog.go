@@ -102,7 +102,7 @@ func (c *lineCounter) Write(p []byte) (int, error) {
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
 	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(
-		"log").VersionedParams(options, parameterCodec).Stream(ctx)
+		"log").VersionedParams(options, parameterCodec()).Stream(ctx)
 	if err != nil {
 		return err
 	}

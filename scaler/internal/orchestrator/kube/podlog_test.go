@@ -18,7 +18,7 @@ func TestLogOptionsBecomeQueryParameters(t *testing.T) {
 		{Follow: true, Timestamps: true, Since: time.Unix(60, 5)}: "container=web&follow=true&" +
 			"sinceTime=1970-01-01T00%3A01%3A00Z&tailLines=0&timestamps=true",
 	} {
-		query, err := parameterCodec.EncodeParameters(newPodLogOptions("web", options), corev1.SchemeGroupVersion)
+		query, err := parameterCodec().EncodeParameters(newPodLogOptions("web", options), corev1.SchemeGroupVersion)
 		if err != nil || query.Encode() != want {
 			t.Errorf("%+v: got %s, %v; want %s", options, query.Encode(), err, want)
 		}
