@@ -127,7 +127,9 @@ func startFileServer(t *testing.T) *proxyTarget {
 }
 
 // measureFiles has one caller. One operation is one MiB.
-func measureFiles(t *testing.T, table *featureTable, nodes int, stack func(string) featureStack, files func() *proxyTarget) {
+func measureFiles(
+	t *testing.T, table *featureTable, nodes int, stack func(string) featureStack, files func() *proxyTarget,
+) {
 	for _, mib := range []int{1, 32} {
 		id := fmt.Sprint(mib, "m")
 		content := once(func() []byte { return bytes.Repeat(randomBytes, mib) })

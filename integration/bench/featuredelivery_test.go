@@ -95,7 +95,9 @@ type deliveryLoad struct {
 }
 
 // deliver posts to a path, and measures until the receivers have all copies. One operation is one delivery.
-func (r *receivers) deliver(t *testing.T, addr string, pids []int, path string, l deliveryLoad, d time.Duration) sample {
+func (r *receivers) deliver(
+	t *testing.T, addr string, pids []int, path string, l deliveryLoad, d time.Duration,
+) sample {
 	requests := max(int(l.perSecond*d.Seconds())/l.copies, 1)
 	callers := httpCallers(t, addr, func(c *rawHTTPConn, _ int) error {
 		return c.roundTrip(http.MethodPost, path, randomBytes[:l.bodyBytes], l.wantStatus)

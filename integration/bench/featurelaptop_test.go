@@ -29,7 +29,7 @@ type laptop struct {
 
 // startLaptop runs `slimfaas up -d` on a project with the functions f0, f1 and so on.
 func startLaptop(t *testing.T, programs string, functions int) *laptop {
-	home, err := os.MkdirTemp("", "bench") // t.TempDir is too long for the path of a socket
+	home, err := os.MkdirTemp("", "bench") //nolint:usetesting // t.TempDir is too long for the path of a socket
 	harness.Must(t, err)
 	l := &laptop{
 		t:        t,
@@ -290,7 +290,10 @@ func measureJobs(t *testing.T, table *featureTable) {
 		},
 		baselineTitle: "`true` alone",
 		measureBaseline: func(d time.Duration) sample {
-			alone := &laptop{t: t, home: t.TempDir()}
+			alone := &laptop{
+				t:    t,
+				home: t.TempDir(),
+			}
 			harness.Must(t, os.Mkdir(filepath.Join(alone.home, "app"), 0o700))
 			return alone.measureCommand(d, nil, "true")
 		},

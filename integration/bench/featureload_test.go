@@ -25,7 +25,7 @@ func measureCallers(
 ) sample {
 	t.Helper()
 	deadline := time.Now().Add(duration)
-	return runCallers(t, pids, callers, newCaller, func(call int) bool { return call < callers || time.Now().Before(deadline) })
+	return runCallers(t, pids, callers, newCaller, func(n int) bool { return n < callers || time.Now().Before(deadline) })
 }
 
 // httpCallers returns callers that each have a connection to addr.

@@ -40,7 +40,8 @@ var jvmFrameworks = []struct {
 	{
 		"a main class",
 		lazyregexp.MustCompile(`(?s)exec-maven-plugin.*<mainClass>|<exec\.mainClass>`), []string{"compile", "exec:java"},
-		lazyregexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`),
+		lazyregexp.MustCompile(
+			`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`),
 		[]string{"run"},
 		"",
 	},

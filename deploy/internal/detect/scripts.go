@@ -127,8 +127,9 @@ var (
 	nodeRunsFilePattern = lazyregexp.MustCompile(
 		`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
 	// frameworkBuildPattern captures the framework in a command such as `next build`.
-	frameworkBuildPattern = lazyregexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
-	nextImportPattern     = lazyregexp.MustCompile(`['"]next['"]`)
+	frameworkBuildPattern = lazyregexp.MustCompile(
+		`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
+	nextImportPattern = lazyregexp.MustCompile(`['"]next['"]`)
 	// nextDistDirPattern matches Next.js's setting for the build directory, and captures it if it is a
 	// literal.
 	nextDistDirPattern = lazyregexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)

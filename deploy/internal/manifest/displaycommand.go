@@ -18,7 +18,8 @@ var assignmentPattern = lazyregexp.MustCompile(`^[A-Za-z_]\w*=`)
 // before the secret.
 var secretPatterns = []*lazyregexp.Regexp{
 	lazyregexp.MustCompile(`((?:^|[\s;&|("'])[A-Za-z_]\w*=)` + shellWord),
-	lazyregexp.MustCompile(`(?i)((?:^|\s)-[\w.-]*(?:pass|pwd|secret|token|key|auth|credential)[\w.-]*(?:=|\s+))` + shellWord),
+	lazyregexp.MustCompile(
+		`(?i)((?:^|\s)-[\w.-]*(?:pass|pwd|secret|token|key|auth|credential)[\w.-]*(?:=|\s+))` + shellWord),
 	lazyregexp.MustCompile(`(://)[^\s/@]+(?P<after>@)`),
 	lazyregexp.MustCompile(`([?&][\w.-]+=)[^\s&"']+`),
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // databaseImage matches the last part of the name of a well-known database's image.
-var databaseImage = lazyregexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|mysql-server|` +
-	`mariadb|mongo(db)?|redis|valkey|memcached)([:@]|$)`)
+var databaseImage = lazyregexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|` +
+	`mysql-server|mariadb|mongo(db)?|redis|valkey|memcached)([:@]|$)`)
 
 // composeProject is a Compose file, with the dependencies that the Docker agent would derive from it.
 type composeProject struct {
@@ -123,7 +123,7 @@ func (p *composeProject) networks(service string) []string {
 	return []string{"default"}
 }
 
-// findSharedNetworks returns the networks of SlimFaas. If it is not in the file, it is taken to be on the external ones.
+// findSharedNetworks returns the networks of SlimFaas, or the external ones if SlimFaas is not in the file.
 func (p *composeProject) findSharedNetworks() map[string]bool {
 	declared := indexMapping(mappingValue(p.root, "networks"))
 	shared, external := map[string]bool{}, map[string]bool{}
