@@ -24,6 +24,9 @@ func measureSyncCalls(t *testing.T, table *featureTable) {
 					continue
 				}
 				load := func(target *proxyTarget, duration time.Duration) sample {
+					if row.useTLS {
+						duration = max(duration, time.Second) // each measurement begins with handshakes
+					}
 					return measureWithCPU(target.pids, 1, func() sample { return row.run(t, target, row, duration) })
 				}
 				table.compare(t, feature{

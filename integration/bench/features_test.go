@@ -115,6 +115,9 @@ func (table *featureTable) compare(t *testing.T, f feature) {
 	for range *rounds {
 		for _, contender := range order {
 			s := measures[contender](*measureDuration)
+			if s.failedCalls == 0 && s.successfulCalls == 0 { // the machine has stalled for the whole measurement
+				s = measures[contender](4 * *measureDuration)
+			}
 			if s.failedCalls > 0 || s.successfulCalls == 0 {
 				t.Fatalf("%s of %s: %d operations succeeded and %d failed; on a slow machine, raise LENGTH",
 					f.name, contender, s.successfulCalls, s.failedCalls)
