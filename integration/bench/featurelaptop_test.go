@@ -104,8 +104,6 @@ func (l *laptop) pids() (pids []int) {
 	return pids
 }
 
-func (l *laptop) callFunction() { l.run("curl", "-fsS", l.functionURL) }
-
 func (l *laptop) sleepFunction() {
 	l.run("slimfaas", "sleep", "f0")
 	pollUntilNil(l.t, "f0 is asleep", 50*time.Millisecond, func() error {
@@ -230,11 +228,9 @@ func measureStarts(t *testing.T, table *featureTable, project func(string) *lapt
 			defer l.stop()
 			return l.measureCommand(0, nil, "slimfaas", "sleep", "f0")
 		},
-		baselineTitle: "on a stack that has been running",
-		measureBaseline: func(time.Duration) sample {
-			l := project(cluster.Bin())
-			l.callFunction()
-			return l.measureCommand(0, nil, "slimfaas", "sleep", "f0")
+		baselineTitle: "`slimfaas ls`",
+		measureBaseline: func(d time.Duration) sample {
+			return project(cluster.Bin()).measureCommand(d, nil, "slimfaas", "ls")
 		},
 		isSequential: true,
 	})
