@@ -113,12 +113,12 @@ func (r *request) addDetails(list []api.Stream, storedNames []string) {
 	if caller := r.GetCaller(); caller.GetOperator() || caller.GetInternal() {
 		unread, consumed = r.classifyStreams(caller, time.Now())
 	}
-	for i := range list {
+	for i, name := range storedNames {
 		described := &list[i]
-		r.addRefusals(described, storedNames[i])
-		_, described.Unread = slices.BinarySearch(unread, storedNames[i])
+		r.addRefusals(described, name)
+		_, described.Unread = slices.BinarySearch(unread, name)
 		if described.Unread {
-			described.SimilarName = typed.ClosestMatch(storedNames[i], consumed)
+			described.SimilarName = typed.ClosestMatch(name, consumed)
 		}
 	}
 }

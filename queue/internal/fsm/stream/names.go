@@ -24,7 +24,7 @@ func isValidName(name string, version uint32) bool {
 	return function.ValidStreamName(name)
 }
 
-// AndOwn, as the suffix of an audience, adds the namespace of SlimFaas to it. It needs Version5.
+// AndOwn is the suffix that adds the namespace of SlimFaas to an audience. It needs Version5.
 const AndOwn = "+"
 
 // AudienceIncludes reports whether a message with this audience is for a namespace, in the form of Access.Namespace.
