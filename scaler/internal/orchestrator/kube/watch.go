@@ -203,7 +203,7 @@ func (s *watchSession) startInformers(
 		if skippedNamespaces[r.namespace] && !r.isRequired && r.selector == "" {
 			continue
 		}
-		switch err := s.checkListPermission(ctx, r.resourceClient); {
+		switch err := s.checkReadPermission(ctx, r); {
 		case isForbidden(err) && r.isRequired && !s.trySkipNamespace(r.namespace, len(skippedNamespaces)+1):
 			s.logWatchForbidden(r)
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrRefused, err)
@@ -211,7 +211,7 @@ func (s *watchSession) startInformers(
 			skippedNamespaces[r.namespace] = skippedNamespaces[r.namespace] || r.isRequired
 			s.logWatchForbidden(r)
 			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
-				return s.checkListPermission(ctx, r.resourceClient)
+				return s.checkReadPermission(ctx, r)
 			})
 			if r.onForbidden != nil {
 				r.onForbidden(s, r.namespace)
@@ -269,6 +269,24 @@ func (d *Driver) checkListPermission(ctx context.Context, r resourceClient) erro
 	defer cancel()
 	_, err := r.list(ctx, metav1.ListOptions{Limit: 1})
 	return err
+}
+
+// checkReadPermission tests the permission to list a resource. For an optional one it also tests the permission to
+// watch, because a refused watch would end the session.
+func (d *Driver) checkReadPermission(ctx context.Context, r watchedResource) error {
+	if err := d.checkListPermission(ctx, r.resourceClient); err != nil || r.isRequired {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+	defer cancel()
+	events, err := r.watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=slimfaas-permission-check"})
+	switch {
+	case err == nil:
+		events.Stop()
+	case isForbidden(err):
+		return err
+	}
+	return nil // the informer deals with any other failure
 }
 
 // pollPermissions ends the session as soon as one of the missing permissions is granted, so that it is

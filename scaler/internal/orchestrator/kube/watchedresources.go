@@ -23,7 +23,7 @@ type watchedResource struct {
 	trim              cache.TransformFunc
 	put               func(s *watchSession, object any) []workloadRef
 	remove            func(s *watchSession, namespace, name string) []workloadRef
-	// onForbidden, if not nil, is called when the resource may not be listed in a namespace.
+	// onForbidden, if not nil, is called when the resource may not be read in a namespace.
 	onForbidden func(s *watchSession, namespace string)
 }
 
