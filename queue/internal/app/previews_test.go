@@ -381,6 +381,10 @@ func TestOperatorErasesOnlyAnUnusedNamespace(t *testing.T) {
 				t.Errorf("Demand() = %v, %v, want the leftovers %q", report, err, want)
 			}
 		}
+		q.publishTable("prod,other", "api.prod")
+		expectLeftovers()
+		q.expectOperatorResponse("DELETE /namespaces/{}", "old", "", 409, "does not watch")
+		q.publishTable("*", "api.prod")
 		expectLeftovers("old")
 		q.expectOperatorResponse("DELETE /namespaces/{}", "prod", "", 409, "has a function or a job")
 		q.expectOperatorResponse("DELETE /namespaces/{}", "own", "", 409, "SlimFaas runs in")

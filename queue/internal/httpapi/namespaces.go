@@ -31,6 +31,10 @@ func (r request) explainNamespaceError(err error) error {
 		return newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"The namespace %s has a function or a job. Delete its workloads and CronJobs, and stop its workers first.",
 			r.function))
+	case errors.Is(err, namespaces.ErrUnwatched):
+		return newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
+			"SlimFaas does not watch the namespace %s, which may still have functions. "+
+				"Add it to SCALER_NAMESPACES, and retry.", r.function))
 	case errors.Is(err, namespaces.ErrOwn):
 		return newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"SlimFaas runs in the namespace %s, whose data and streams other namespaces may share. "+

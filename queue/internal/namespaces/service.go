@@ -3,8 +3,8 @@
 // A preview is recorded as an override (hold.Preview), which every release keeps without acting on it. The leading
 // scaler says when its Namespace is gone. The record is deleted last, so whoever leads next continues the erasure.
 //
-// Nothing is erased while the namespace has a function or a job. Neither is anything of SlimFaas's own namespace, or
-// anything that namespaces share.
+// Nothing is erased while the namespace has a function or a job, or may have one because it is not watched. Neither is
+// anything of SlimFaas's own namespace, or anything that namespaces share.
 package namespaces
 
 import (
@@ -31,10 +31,11 @@ const maxLeftovers = 1000
 
 // Reasons why a namespace is not erased.
 var (
-	ErrNotFound = errors.New("nothing is stored for the namespace")
-	ErrInUse    = errors.New("the namespace has a function or a job")
-	ErrOwn      = errors.New("SlimFaas runs in the namespace")
-	ErrNoTable  = errors.New("the queue's leader does not know the functions yet")
+	ErrNotFound  = errors.New("nothing is stored for the namespace")
+	ErrInUse     = errors.New("the namespace has a function or a job")
+	ErrUnwatched = errors.New("the scaler does not watch the namespace")
+	ErrOwn       = errors.New("SlimFaas runs in the namespace")
+	ErrNoTable   = errors.New("the queue's leader does not know the functions yet")
 )
 
 // Node is the part of the Raft node that the Service uses. See rpc.Node for details.
@@ -96,7 +97,8 @@ func (s *Service) Leftovers() (names []string) {
 	}
 	s.read(func(v *view) {
 		for _, n := range v.list(1) {
-			if !n.IsInUse() && !n.IsPreview && n.Name != v.installNamespace() && len(names) < maxLeftovers {
+			isKept := n.IsInUse() || n.Name == v.installNamespace() || s.names.IsUnwatchedNamespace(n.Name)
+			if !isKept && !n.IsPreview && len(names) < maxLeftovers {
 				names = append(names, n.Name)
 			}
 		}
@@ -155,6 +157,8 @@ func (s *Service) checkErasable(v *view, namespace string) error {
 		return ErrOwn
 	case !s.table.Synced():
 		return ErrNoTable
+	case s.names.IsUnwatchedNamespace(namespace):
+		return ErrUnwatched
 	case v.hasWorkloadOrJob(namespace):
 		return ErrInUse
 	}

@@ -261,12 +261,18 @@ func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	if !ok {
 		return false
 	}
-	watched := r.watchedNamespaces()
 	_, found := r.Lookup(storedName)
 	// A function that is served by workers (clients that connect to an edge) is not a Kubernetes workload.
-	if found || watched == nil || fsm.StateOf[*worker.State](m).HasFunction(storedName) {
+	if found || r.watchedNamespaces() == nil || fsm.StateOf[*worker.State](m).HasFunction(storedName) {
 		return false
 	}
 	namespace := home.toWorkload(storedName).namespace
-	return namespace == "" || (!slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces))
+	return namespace == "" || r.IsUnwatchedNamespace(namespace)
+}
+
+// IsUnwatchedNamespace reports whether a scaler has named the watched namespaces, and this is not one of them. The
+// function table then says nothing about its workloads.
+func (r *Resolver) IsUnwatchedNamespace(namespace string) bool {
+	watched := r.watchedNamespaces()
+	return watched != nil && !slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces)
 }

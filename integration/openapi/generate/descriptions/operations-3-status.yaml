@@ -193,8 +193,8 @@ sections:
     id: eraseNamespace
     summary: Erase a namespace
     text: >-
-      Erases all that a namespace has stored. One that has a function or a job gets 409, and so does that of SlimFaas.
-      If the request is interrupted, repeat it.
+      Erases all that a namespace has stored. One that has a function or a job, or is not watched, gets 409, and so does
+      that of SlimFaas. If the request is interrupted, repeat it.
     responses:
       200: {text: What the namespace had stored., json: Namespace}
     problems: [conflict, unavailable, outcome-unknown]
