@@ -149,7 +149,7 @@ func startStackWithEveryMetric(t *testing.T) *cluster.Cluster {
 	tcpFunctions := tcpEchoYAML(records, "database", port, 0, "") +
 		tcpEchoYAML(records, "stuck", port+1, time.Hour, `SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`)
 	c := cluster.Start(t, cluster.Options{
-		Env: []string{fmt.Sprintf("EDGE_LISTEN_PORTS=%d-%d", port, port+1)},
+		Env: []string{fmt.Sprintf("EDGE_LISTEN_PORTS=%d-%d", port, port+1), "SLIMFAAS_LOCAL_TLS=true"},
 		Functions: tcpFunctions + records.FunctionsYAML(
 			harness.Function{Name: "shop", Annotations: map[string]string{"SubscribeStream": "orders"}},
 			harness.Function{Name: "scaled", Annotations: map[string]string{"ReplicasMin": "1", "Scale": scaleRule("/")}},
