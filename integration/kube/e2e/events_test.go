@@ -26,8 +26,7 @@ func TestEventsDoNotWaitForColdStarts(t *testing.T) {
 		wakes = 20
 	}
 	installForJobNamespaces(t)
-	subscriber := functionManifest("Deployment", "subscriber", "ReplicasMin", "1", "SubscribeEvents", "started,price")
-	manifests := subscriber
+	manifests := functionManifest("Deployment", "subscriber", "ReplicasMin", "1", "SubscribeEvents", "started")
 	for i := range wakes {
 		manifests += strings.Replace(functionManifest("Deployment", fmt.Sprint("waking-", i)), "      containers:\n",
 			fmt.Sprintf(`      initContainers:
@@ -38,7 +37,8 @@ func TestEventsDoNotWaitForColdStarts(t *testing.T) {
 `, i), 1)
 	}
 	applyJobsIn(t, "jobs-dev", manifests)
-	applyJobsIn(t, "jobs-prod", subscriber)
+	applyJobsIn(t, "jobs-prod",
+		functionManifest("Deployment", "subscriber", "ReplicasMin", "1", "SubscribeEvents", "started,price"))
 	for _, name := range []string{"subscriber.jobs-dev", "subscriber.jobs-prod"} {
 		awaitJobResponse(t, "GET /status-function/"+name, "", 200, `"NumberReady":1`)
 	}

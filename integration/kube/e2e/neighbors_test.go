@@ -261,10 +261,15 @@ func TestNamespaceIsolation(t *testing.T) {
 	})
 
 	t.Run("events", func(t *testing.T) {
-		if status, body := curl(t, nil, publicEdgeURL+"/publish-event/salaries/events", "-d", "{}"); status != "204" ||
-			b.eventCount("thief") != 1 {
-			t.Errorf("an external event must reach all subscribers: %s %s, the thief received %d",
-				status, body, b.eventCount("thief"))
+		for _, c := range []struct {
+			event, wantStatus string
+			wantAtThief       int
+		}{{"salaries", "409", 0}, {"salaries@" + tenantA, "204", 0}, {"salaries@" + tenantB, "204", 1}} {
+			status, body := curl(t, nil, publicEdgeURL+"/publish-event/"+c.event+"/events", "-d", "{}")
+			if got := b.eventCount("thief"); status != c.wantStatus || got != c.wantAtThief {
+				t.Errorf("the external event %s = %s %s, and the thief has %d; want %s and %d",
+					c.event, status, body, got, c.wantStatus, c.wantAtThief)
+			}
 		}
 		thiefEventsBefore := b.eventCount("thief")
 		shopEventsBefore := a.eventCount("shop")
@@ -398,7 +403,10 @@ func testJobIsolation(t *testing.T, edgeURL string, otherTenant tenant) {
 		return nil
 	})
 	for _, c := range []struct{ job, body, want string }{
-		{"payroll", "{}", "404"}, {"newsletter", withEnvOverride, "400"}, {"newsletter", "{}", "202"},
+		{"newsletter", "{}", "404"}, // a short name stays in the caller's namespace
+		{"payroll." + namespace, "{}", "404"},
+		{"newsletter." + namespace, withEnvOverride, "400"},
+		{"newsletter." + namespace, "{}", "202"},
 	} {
 		if status, resp := startJob(otherTenant, "shop", c.job, c.body); status != c.want {
 			t.Errorf("a function of another namespace starts %s with %s: %s %s, want %s", c.job, c.body, status, resp, c.want)
