@@ -226,7 +226,7 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
     command: ["false"]
     annotations: {SlimFaas/Job: "true"}
 `
-	env := []string{"QUEUE_MAX_IDEMPOTENCY_KEYS=2"}
+	env := []string{"QUEUE_MAX_IDEMPOTENCY_KEYS=2", "SLIMFAAS_LOCAL_TLS=true"} // with TLS for the certificates' gauges
 	c := cluster.Start(t, cluster.Options{
 		Queues:    1,
 		NoRestart: true,
