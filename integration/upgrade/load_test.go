@@ -86,7 +86,7 @@ func (l *upgradeLoad) minutelyLog() harness.RunLog { return l.runLog + "-minutes
 
 // start starts the clients. They are stopped when the test ends.
 func (l *upgradeLoad) start(c *cluster.Cluster) {
-	l.c, l.startedAt = c, time.Now()
+	l.c = c
 	l.t.Cleanup(l.stopClients)
 	for n := range 200 { // delayed calls that stay queued for most of the upgrade
 		key := fmt.Sprintf("waits-%d", n)
@@ -116,6 +116,7 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 		l.send(client, http.MethodGet, balancer.URL()+"/function/naps/", http.StatusOK)
 	})
 	harness.JobClient{T: l.t, Cluster: c}.WaitForJob("write")
+	l.startedAt = time.Now() // a schedule counts from the time when the queue learns of it
 	for clientID := range 2 {
 		l.startClient(400*time.Millisecond, func(n int) { l.submitRun(fmt.Sprintf("%d-%d", clientID, n), n%4) })
 	}
