@@ -9,7 +9,7 @@ require (
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
 	github.com/prometheus/procfs v0.23.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270108164504-a9eeaf62cacc
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270108194153-6de1bdf99025
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

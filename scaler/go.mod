@@ -9,7 +9,7 @@ require (
 	github.com/moby/moby/client v0.6.4
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/prometheus v0.317.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270108164504-a9eeaf62cacc
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270108194153-6de1bdf99025
 	golang.org/x/sys v0.51.0
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.38.0
