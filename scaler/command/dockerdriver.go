@@ -31,7 +31,7 @@ scalers, and runs jobs in containers. It is the only program that needs the Dock
 
 Settings: DOCKER_HOST, SCALER_DOCKER_DIR, SCALER_DOCKER_NETWORKS, SCALER_NAMESPACES,
 SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR (its file token-local authenticates the scalers),
-LOG_LEVEL, LOG_FORMAT, RUNTIME_TUNING; see docs/configuration.md.
+LOG_LEVEL, LOG_FORMAT; see docs/configuration.md.
 `
 
 type dockerConfig struct {
@@ -46,10 +46,9 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		return nil
 	}
 	var cfg struct {
-		Runtime settings.Runtime
-		Log     settings.Log
-		Docker  dockerConfig
-		Shared  struct {
+		Log    settings.Log
+		Docker dockerConfig
+		Shared struct {
 			SecretsDir string   `env:"SECRETS_DIR"`
 			Namespaces []string `env:"NAMESPACES" alias:"SlimFaas__Namespace"`
 			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration" secret:"true"`
@@ -107,7 +106,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	}
 	log.Info("docker-driver starting", settings.LogAttrs(&cfg)...)
 	// The agent only waits for the engine. With more threads, each event would wake a second one for nothing.
-	if cfg.Runtime.Tuning && os.Getenv("GOMAXPROCS") == "" {
+	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(1)
 	}
 	options := dockeragent.Options{

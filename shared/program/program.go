@@ -15,10 +15,8 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/settings"
-	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
 // Exit statuses.
@@ -103,9 +101,9 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		fmt.Fprintln(t.Out, obs.VersionLine(p.Name))
 		fmt.Fprint(t.Err, obs.CommitNote())
 	case "config-doc":
-		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(allSettings[C])))
+		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(C)))
 	case "setting-names": // hidden; the local supervisor reads it
-		names, err := settings.Names(p.Prefix(), new(allSettings[C]))
+		names, err := settings.Names(p.Prefix(), new(C))
 		if err != nil {
 			return p.reportError(err, t)
 		}
@@ -151,17 +149,10 @@ func (p *Program[C]) reportError(err error, t Terminal) int {
 	return ExitError
 }
 
-// allSettings is a program's own configuration together with the settings that this package applies.
-type allSettings[C any] struct {
-	Program C
-	Runtime settings.Runtime
-}
-
 // run loads the settings and calls p.Run. Once the logger exists, errors are logged instead of printed.
 func (p *Program[C]) run(ctx context.Context, t Terminal) int {
-	var loaded allSettings[C]
-	warnings, err := settings.Load(p.Prefix(), &loaded, t.Environ)
-	cfg := &loaded.Program
+	cfg := new(C)
+	warnings, err := settings.Load(p.Prefix(), cfg, t.Environ)
 	log, logErr := obs.NewLogger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
 	if logErr != nil {
 		return p.reportError(logErr, t)
@@ -172,14 +163,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	if err != nil {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
-		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(&loaded)...)...)
-		// Tuning switches two CPU optimizations, the first of which is raw system calls for socket I/O.
-		socket.SetEnabled(loaded.Runtime.Tuning)
-		if loaded.Runtime.Tuning {
-			// The second lowers GOMAXPROCS while the program is idle ("at rest"). The deferred call stops
-			// that.
-			defer rest.Start()()
-		}
+		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(cfg)...)...)
 		err = p.Run(ctx, cfg, log)
 	}
 	if err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)) {

@@ -165,9 +165,6 @@ func New(o Options) *Server {
 		BaseContext:           func(net.Listener) context.Context { return root },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			ctx = withConn(ctx, c)
-			if tracked := unwrapConn(c); tracked != nil && !o.Plain {
-				tracked.useRawSyscalls() // for the heartbeats between our programs
-			}
 			if o.ConnContext != nil {
 				ctx = o.ConnContext(ctx, c)
 			}

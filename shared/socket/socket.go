@@ -3,20 +3,9 @@ package socket
 import (
 	"context"
 	"net"
-	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/shared/internal/memnet"
 )
-
-// disabled is inverted so that the zero value uses raw system calls.
-var disabled atomic.Bool
-
-// SetEnabled turns raw system calls on or off for the whole process. They are on by default. Connections that already
-// exist are not affected.
-func SetEnabled(enabled bool) { disabled.Store(!enabled) }
-
-// Enabled reports whether raw system calls are turned on.
-func Enabled() bool { return !disabled.Load() }
 
 // IsSimulated reports whether a test has given Listen and Dialer an in-memory network; see testkit.Simulate.
 func IsSimulated() bool { return memnet.Installed() != nil }
@@ -29,7 +18,7 @@ func Listen(ctx context.Context, address string) (net.Listener, error) {
 	return (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 }
 
-// Dialer is a net.Dialer that wraps its connections with WithRawSyscalls.
+// Dialer is a net.Dialer that uses the in-memory network of a test, if there is one.
 type Dialer struct{ net.Dialer }
 
 // Dial is DialContext without a context.
@@ -42,9 +31,5 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if simulated := memnet.Installed(); simulated != nil {
 		return simulated.DialFrom(ctx, d.LocalAddr, address)
 	}
-	c, err := d.Dialer.DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	return WithRawSyscalls(c), nil
+	return d.Dialer.DialContext(ctx, network, address)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
@@ -15,7 +14,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -114,7 +112,7 @@ func (a *App) callerServerOptions() serve.Options {
 func (a *App) publicServerOptions() serve.Options {
 	options := a.callerServerOptions()
 	options.Name = "public"
-	options.Handler = markActive(a.api.PublicHandler())
+	options.Handler = a.api.PublicHandler()
 	// Plain enables the server's fast path for simple requests, and Parking names the event loops that take
 	// over idle connections.
 	options.Plain = a.options.Listen.FastPath
@@ -131,7 +129,7 @@ func (a *App) publicServerOptions() serve.Options {
 func (a *App) internalServerOptions() serve.Options {
 	options := a.callerServerOptions()
 	options.Name = "internal"
-	options.Handler = markActive(a.api.InternalHandler())
+	options.Handler = a.api.InternalHandler()
 	options.MaxConns = 0 // no limits
 	options.MaxPerAddress = 0
 	return options
@@ -165,15 +163,6 @@ func (a *App) publicListener() procstatus.Address {
 		TLS:         a.files.publicCert != nil,
 		BehindProxy: len(a.options.Access.TrustedProxies) > 0,
 	}
-}
-
-// markActive wraps next so that each request takes the process out of idle mode. While the process is idle,
-// package rest (as in "at rest", not REST) lowers GOMAXPROCS to 1.
-func markActive(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest.MarkActive()
-		next.ServeHTTP(w, r)
-	})
 }
 
 // Listen opens the listeners. If the address of the workers' WebSocket listener is in use, it only logs a

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
 // Kind classifies a call for counting.
@@ -155,8 +154,6 @@ type Function struct {
 // caller must check again that the replica is usable, and End the call at once if it is not. This order
 // guarantees that a draining replica gets no call after it was reported with zero open calls.
 func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64) {
-	// Restore GOMAXPROCS, which package rest lowers while the edge is idle.
-	rest.MarkActive()
 	openCalls = r.openCalls.Add(1)
 	switch kind {
 	case NonWaking:

@@ -29,7 +29,7 @@ import (
 // Raft cluster that stores state) or a scaler (which decides how many replicas run). Together they form a
 // stack.
 var inheritedEnvNames = []string{
-	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "RUNTIME_TUNING",
+	"PATH", "HOME", "TMPDIR", "TZ", "LANG",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
 }
 

@@ -3,7 +3,6 @@ package eventloop
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -62,7 +61,6 @@ func (l *loop) stopAccepting(err error) {
 
 // acceptConns accepts the waiting connections. While the loop is busy, it gives every other one to another loop.
 func (l *loop) acceptConns() {
-	rest.MarkActive()
 	shouldShare := l.startedLoopCount.Load() > 1 && l.usage.busyFraction(l.now) > l.BusyThreshold
 	for range maxAcceptsPerTurn {
 		detached, err := l.listener.Accept()

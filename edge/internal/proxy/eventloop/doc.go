@@ -17,8 +17,8 @@
 //
 // Both paths share one pool of idle connections, or the loop's idle connection would block a server that handles one
 // connection at a time. A busy loop shares its connections with another, because a single loop would leave part of two
-// CPUs unused. That raises GOMAXPROCS, unless the variable is set, and Go then adapts to a changed CPU limit only after
-// the edge has next been idle.
+// CPUs unused. With up to two CPUs that raises GOMAXPROCS, unless the variable is set, and Go then adapts to a changed
+// CPU limit only after a restart.
 //
 // FuzzFastPathMatchesNetHTTP, FuzzLargeRequestsMatchNetHTTP, FuzzUploadsMatchNetHTTP and FuzzOneValueChanges compare
 // the loop with net/http for requests, and FuzzRelayMatchesNetHTTP and FuzzChunkDecoder for responses.

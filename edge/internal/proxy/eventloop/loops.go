@@ -3,6 +3,7 @@ package eventloop
 import (
 	"cmp"
 	"log/slog"
+	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -11,7 +12,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -123,11 +123,18 @@ func (lo *Loops) startLoop() *loop {
 	l := newLoop(lo, p)
 	lo.loops = append(lo.loops, l)
 	if started := lo.startedLoopCount.Add(1); started > 1 {
-		rest.EnsureProcs(int(started) + 1) // raise GOMAXPROCS, since each busy loop occupies a scheduler P
+		raiseProcs(int(started) + 1) // each busy loop occupies a scheduler P
 	}
 	lo.unrecalledLoops.Add(1)
 	go l.run()
 	return l
+}
+
+// raiseProcs raises GOMAXPROCS to procs, even on a machine with fewer CPUs, unless the user has set the variable.
+func raiseProcs(procs int) {
+	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < procs {
+		runtime.GOMAXPROCS(procs)
+	}
 }
 
 // takeIncoming returns the connections and the listener newly assigned to l, and whether l must shut down.

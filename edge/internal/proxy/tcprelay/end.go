@@ -34,7 +34,7 @@ type end struct {
 
 // newEnd requires a TCP connection, with or without TLS.
 func newEnd(c net.Conn) *end {
-	e := &end{stream: socket.WithRawSyscalls(c)}
+	e := &end{stream: c}
 	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = secure.NetConn()
 	}

@@ -42,14 +42,10 @@ func (e *DialError) Timeout() bool {
 
 // dial connects to a replica. A failure is a *DialError.
 func dial(ctx context.Context, guard *staleaddr.Guard, network, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
-	dialContext := dialer.DialContext // the event loop needs the *net.TCPConn, which a socket.Dialer would wrap
-	if socket.IsSimulated() {
-		dialContext = new(socket.Dialer).DialContext
-	}
+	dialer := socket.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
 	var conn net.Conn
 	err := serve.RetryWithFreeDescriptor(ctx, freeDescriptorTimeout, func() (err error) {
-		conn, err = guard.Wrap(dialContext)(ctx, network, address)
+		conn, err = guard.Wrap(dialer.DialContext)(ctx, network, address)
 		return err
 	})
 	if err != nil {

@@ -97,7 +97,7 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		}
 		// Bypass the Go scheduler's system call bookkeeping for reads and short writes. This only affects
 		// speed.
-		conn = newIncomingConn(s.lifetime, socket.WithRawSyscalls(conn))
+		conn = newIncomingConn(s.lifetime, conn)
 		if s.tls == nil {
 			return conn, nil
 		}

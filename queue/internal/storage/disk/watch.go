@@ -26,7 +26,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
 // WriteWatch tracks how long writes have been in progress. A stalled disk returns no error, so it can only be
@@ -56,7 +55,6 @@ func (w *WriteWatch) Slot(i int) *Slot { return w.slots[i] }
 
 // TrackWrite calls f and tracks it as a write in progress.
 func (s *Slot) TrackWrite(f func() error) error {
-	rest.MarkActive() // Package rest lowers GOMAXPROCS when idle. Restore it: the write blocks a thread.
 	s.startedAtNanos.Store(int64(time.Since(s.watch.createdAt)) + 1)
 	defer s.startedAtNanos.Store(0)
 	return f()
