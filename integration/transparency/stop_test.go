@@ -1,6 +1,7 @@
 package transparency
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,9 +15,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/util/unixsocket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -264,9 +265,17 @@ func (st *stack) restartAsWatch(t *testing.T, function string) {
 		t.Error(err)
 		return
 	}
-	request := wire.LocalRestart{Function: function}
-	_, result, err := localapi.NewClient(st.State, token).PostScaleRequest(t.Context(), wire.LocalPathRestart, request)
-	if err != nil || result.Error != "" {
+	body, _ := json.Marshal(wire.LocalRestart{Function: function})
+	req, _ := http.NewRequestWithContext(t.Context(), "POST", "http://local"+wire.LocalPathRestart, bytes.NewReader(body))
+	req.Header.Set("Authorization", "Bearer "+token)
+	resp, err := unixsocket.NewTransport(filepath.Join(st.State, wire.LocalSocket)).RoundTrip(req)
+	if err != nil {
+		t.Errorf("restarting %s: %v", function, err)
+		return
+	}
+	defer resp.Body.Close()
+	var result wire.LocalScaled
+	if err := json.NewDecoder(resp.Body).Decode(&result); err != nil || result.Error != "" {
 		t.Errorf("restarting %s: %v %s", function, err, result.Error)
 	}
 }

@@ -1,4 +1,4 @@
-package localapi
+package unixsocket
 
 import (
 	"errors"
@@ -8,9 +8,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+const socketName = "api.sock"
 
 func TestListenAndDialWithLongPath(t *testing.T) {
 	for _, goos := range []string{runtime.GOOS, "darwin"} {
@@ -25,12 +25,12 @@ func TestListenAndDialWithLongPath(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("TMPDIR", stateDir) // too long to hold the symlink
-			listener, err := listen(goos, stateDir, 0o600)
+			listener, err := listen(goos, filepath.Join(stateDir, socketName), 0o600)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer listener.Close()
-			info, err := os.Lstat(filepath.Join(stateDir, wire.LocalSocket))
+			info, err := os.Lstat(filepath.Join(stateDir, socketName))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -38,7 +38,7 @@ func TestListenAndDialWithLongPath(t *testing.T) {
 				t.Errorf("mode = %v, want %v", info.Mode(), want)
 			}
 			for _, dir := range []string{stateDir, name} {
-				conn, err := dialSocket(t.Context(), goos, dir)
+				conn, err := dial(t.Context(), goos, filepath.Join(dir, socketName))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -50,17 +50,17 @@ func TestListenAndDialWithLongPath(t *testing.T) {
 
 func TestMacOSUsesPrivateSymlinkAbove103Bytes(t *testing.T) {
 	t.Parallel()
-	stateDir := "/" + strings.Repeat("a", 103-len("//"+wire.LocalSocket))
-	path, release, err := shortSocketPath("darwin", stateDir)
+	stateDir := "/" + strings.Repeat("a", 103-len("//"+socketName))
+	path, release, err := shortSocketPath("darwin", filepath.Join(stateDir, socketName))
 	if err != nil {
 		t.Fatal(err)
 	}
 	release()
-	if want := filepath.Join(stateDir, wire.LocalSocket); path != want {
+	if want := filepath.Join(stateDir, socketName); path != want {
 		t.Errorf("path = %q, want %q", path, want)
 	}
 
-	path, release, err = shortSocketPath("darwin", stateDir+"a")
+	path, release, err = shortSocketPath("darwin", filepath.Join(stateDir+"a", socketName))
 	if err != nil {
 		t.Fatal(err)
 	}
