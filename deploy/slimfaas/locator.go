@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
-	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/edge/cli"
 )
 
 // defaultPorts are the internal port (for operators and trusted callers) and the public port of an edge on

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	check "github.com/slimfaas/slimfaas/deploy/internal/cli/validate"
-	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 )

@@ -86,7 +86,7 @@ var allowedImporters = map[string][]string{
 	"github.com/robfig/cron":                {"shared/cron"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/internal/cli/validate"},
 	"github.com/spf13/cobra": {
-		"shared/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
+		"edge/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
 	},
 	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/storage/boltfile", "queue/internal/raftnode/..."},
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},
@@ -94,7 +94,7 @@ var allowedImporters = map[string][]string{
 		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate", "deploy/internal/refdoc",
 		"integration/openapi/generate",
 	},
-	"golang.org/x/term":           {"shared/cli", "shared/progress"},
+	"golang.org/x/term":           {"edge/cli", "shared/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect", "shared/digest"},
 	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube"},
 	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube"},
@@ -118,6 +118,9 @@ func TestLibrariesAreConfinedToTheirPackages(t *testing.T) {
 	}
 }
 
+// offeredToDeploy are the packages of the servers' modules on which the command and the local supervisor are built.
+var offeredToDeploy = []string{"edge/cli", "scaler/agent/..."}
+
 func TestModulesDependOnlyOnShared(t *testing.T) {
 	for _, p := range listPackages(t) {
 		if p.relativePath() == "deploy/slimfaas" {
@@ -126,7 +129,8 @@ func TestModulesDependOnlyOnShared(t *testing.T) {
 		module, _, _ := strings.Cut(p.relativePath(), "/")
 		for _, dep := range p.Deps {
 			name, isInRepository := strings.CutPrefix(dep, modulePrefix)
-			if isInRepository && !isUnder(name, module) && !isUnder(name, "shared") {
+			isOffered := module == "deploy" && matchesAny(offeredToDeploy, name)
+			if isInRepository && !isUnder(name, module) && !isUnder(name, "shared") && !isOffered {
 				t.Errorf("%s depends on %s, but modules may share only the module shared", p.relativePath(), name)
 			}
 			if module == "deploy" && isUnder(dep, "k8s.io/client-go") {

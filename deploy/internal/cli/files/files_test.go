@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/edge/cli"
 )
 
 // writeTestSite creates a small site and returns its directory. It includes hidden files, links that lead out

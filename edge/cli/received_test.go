@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/edge/cli"
 )
 
 func TestJSONOutputKeepsUnknownFields(t *testing.T) {
