@@ -19,9 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -207,7 +207,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 			r.finishRun(rn, hasOutcome, timedOut, exitCode, detail, output)
 			return
 		}
-		retryDelay := backoff.Delay(attempt)
+		retryDelay := crashloop.Delay(attempt)
 		r.updateRun(rn, func(published *wire.LocalRun) {
 			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, exitCode,
 				fmt.Sprintf("%s; attempt %d, retrying in %v", detail, published.Attempts, retryDelay)

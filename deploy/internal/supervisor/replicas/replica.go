@@ -20,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -57,8 +57,8 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		if outcome.wasReady {
 			uptime = time.Since(startedAt)
 		}
-		crashCount = backoff.NextCrashCount(crashCount, uptime)
-		restartDelay := backoff.Delay(crashCount)
+		crashCount = crashloop.NextCrashCount(crashCount, uptime)
+		restartDelay := crashloop.Delay(crashCount)
 		detail := fmt.Sprintf("%s; crash %d, restarting in %v",
 			outcome.reason, crashCount, typed.FormatDuration(restartDelay))
 		condition := function.Condition{Cause: outcome.cause, CrashCount: crashCount, Detail: detail, Failure: outcome.reason}

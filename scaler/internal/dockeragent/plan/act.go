@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 )
 
 // BeginActions returns the actions to send to the engine now, and the latest time at which to call BeginActions
@@ -150,7 +150,7 @@ func (f *Function) RecordActionResult(now time.Time, a Action, errorText string)
 		return
 	}
 	ctr.failureCount++
-	ctr.lastError, ctr.nextActionAt = errorText, now.Add(backoff.Delay(ctr.failureCount))
+	ctr.lastError, ctr.nextActionAt = errorText, now.Add(crashloop.Delay(ctr.failureCount))
 }
 
 // recordCloneResult records the outcome of a CreateClone action, and schedules a retry if it failed.
@@ -163,6 +163,6 @@ func (f *Function) recordCloneResult(now time.Time, a Action, errorText string) 
 	pending.actionInProgress = false
 	if errorText != "" {
 		pending.failureCount++
-		pending.lastError, pending.nextActionAt = errorText, now.Add(backoff.Delay(pending.failureCount))
+		pending.lastError, pending.nextActionAt = errorText, now.Add(crashloop.Delay(pending.failureCount))
 	}
 }

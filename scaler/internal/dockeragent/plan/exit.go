@@ -3,7 +3,7 @@ package plan
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 )
 
 // classifyExit determines why a container exited, and whether and when to restart it. exitEventMissed means
@@ -29,19 +29,19 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventM
 		ctr.shouldRun = false
 		ctr.stopCause = CauseCompleted
 		if !ctr.WasReady { // or a waiting call would start it in a tight loop
-			ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
-			ctr.nextActionAt = now.Add(backoff.Delay(ctr.crashCount - 1))
+			ctr.crashCount = crashloop.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
+			ctr.nextActionAt = now.Add(crashloop.Delay(ctr.crashCount - 1))
 		}
 	default:
 		ctr.failedStarts++
-		ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
+		ctr.crashCount = crashloop.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
 		eventDelay := maxStopEventDelay
 		if f.EngineIsPodman {
 			eventDelay = maxPodmanStopEventDelay
 		}
 		// After a first crash, wait only for a stop event that would show that the user stopped the
 		// container.
-		ctr.stopCause, ctr.nextActionAt = CauseCrash, now.Add(max(eventDelay, backoff.Delay(ctr.crashCount-1)))
+		ctr.stopCause, ctr.nextActionAt = CauseCrash, now.Add(max(eventDelay, crashloop.Delay(ctr.crashCount-1)))
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 )
 
 const (
@@ -255,7 +255,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	if hasStarted && !(ctr.actionInProgress && ctr.action == Start) {
 		f.release(ctr)
 	}
-	if c.Status == Running && c.WasReady && now.Sub(c.StartedAt) > backoff.ResetAfter {
+	if c.Status == Running && c.WasReady && now.Sub(c.StartedAt) > crashloop.ResetAfter {
 		ctr.failedStarts = 0
 	}
 	if c.IsBeingRecreated && !old.IsBeingRecreated {
@@ -265,7 +265,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	}
 	if c.Status == Restarting && !c.ExitedAt.Equal(old.ExitedAt) { // the engine restarts it, so it never counts as exited
 		ctr.failedStarts++
-		ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, c.ExitedAt.Sub(c.StartedAt))
+		ctr.crashCount = crashloop.NextCrashCount(ctr.crashCount, c.ExitedAt.Sub(c.StartedAt))
 		if old.WasReady || c.WasReady { // it does start, and may exit on purpose
 			ctr.crashCount = 1
 		}

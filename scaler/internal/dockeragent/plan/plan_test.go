@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 )
 
 func TestScaleStopsAndStartsOriginal(t *testing.T) {
@@ -160,7 +160,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	sim.advance(time.Second).expectReplicasAndActions(1, "start a")
 	sim.exit("a", 1, false).advance(time.Second).expectReplicasAndActions(1) // the third waits two seconds
 	sim.advance(time.Second).expectReplicasAndActions(1, "start a")
-	sim.now = sim.now.Add(backoff.ResetAfter) // it ran well for a while
+	sim.now = sim.now.Add(crashloop.ResetAfter) // it ran well for a while
 	sim.exit("a", 1, false).advance(maxStopEventDelay).expectReplicasAndActions(1, "start a")
 }
 

@@ -1,16 +1,16 @@
-package backoff_test
+package crashloop_test
 
 import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
+	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 )
 
 func TestBackoffDoublesToHalfAMinute(t *testing.T) {
 	t.Parallel()
 	for failures, seconds := range map[int]time.Duration{0: 0, 1: 1, 2: 2, 5: 16, 6: 30, 500: 30} {
-		if got := backoff.Delay(failures); got != seconds*time.Second {
+		if got := crashloop.Delay(failures); got != seconds*time.Second {
 			t.Errorf("after %d failures: %v, want %v", failures, got, seconds*time.Second)
 		}
 	}
@@ -19,7 +19,7 @@ func TestBackoffDoublesToHalfAMinute(t *testing.T) {
 func TestCrashCountResetsAfterTenSecondsOfUptime(t *testing.T) {
 	t.Parallel()
 	for uptime, want := range map[time.Duration]int{0: 4, 10 * time.Second: 4, 10*time.Second + 1: 1} {
-		if got := backoff.NextCrashCount(3, uptime); got != want {
+		if got := crashloop.NextCrashCount(3, uptime); got != want {
 			t.Errorf("crash count after an uptime of %v = %d, want %d", uptime, got, want)
 		}
 	}

@@ -1,6 +1,6 @@
-// Package backoff computes how long to wait before restarting a replica that has crashed or failed to start,
+// Package crashloop computes how long to wait before restarting a replica that has crashed or failed to start,
 // like Kubernetes' CrashLoopBackOff. It has no side effects.
-package backoff
+package crashloop
 
 import "time"
 
