@@ -69,7 +69,7 @@ type Backend interface {
 	CopyReplicaLog(ctx context.Context, w io.Writer, function, replica string, options logquery.Options) error
 }
 
-// Watcher receives events as lines of JSON. Watchers are created by a Feed or by package ledger.
+// Watcher receives events as lines of JSON. Watchers are created by a Feed or by package agentstate.
 type Watcher struct {
 	// First holds the state at the start of the watch, and ends with a `synced` event.
 	First [][]byte

@@ -13,6 +13,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
@@ -22,7 +23,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -49,7 +49,7 @@ type Options struct {
 type Driver struct {
 	opts            Options
 	engine          *engine.Client
-	publishedState  *ledger.Functions // what scalers watch; written only under mu
+	publishedState  *agentstate.Functions // what scalers watch; written only under mu
 	runs            *runs.Manager
 	networks        []string      // networks shared with the edges; nil means all
 	ownProject      string        // the agent's own Compose project, if any
@@ -126,7 +126,7 @@ func New(o Options) (*Driver, error) {
 	d := &Driver{
 		opts:                o,
 		engine:              engineClient,
-		publishedState:      ledger.NewFunctions(o.Log, lastRevision),
+		publishedState:      agentstate.NewFunctions(o.Log, lastRevision),
 		initialSyncDone:     make(chan struct{}),
 		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
 		engineUnreachable:   true,

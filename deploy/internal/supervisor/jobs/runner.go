@@ -19,9 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -42,8 +42,8 @@ type Options struct {
 // Runner holds the jobs of one stack and executes their runs. It implements localapi.Runs.
 type Runner struct {
 	opts          Options
-	runStates     *ledger.Runs // the state of each run, as published to scalers; written only under mu
-	resultStore   ledger.ResultDir
+	runStates     *agentstate.Runs // the state of each run, as published to scalers; written only under mu
+	resultStore   agentstate.ResultDir
 	runGoroutines sync.WaitGroup // one goroutine for each active run
 
 	startDeadlineTimer func(time.Duration, func()) *time.Timer // time.AfterFunc, except in tests
@@ -71,7 +71,7 @@ type run struct {
 func New(o Options, jobs []manifest.Job) *Runner {
 	r := &Runner{
 		opts:               o,
-		resultStore:        ledger.ResultDir(o.ResultsDir),
+		resultStore:        agentstate.ResultDir(o.ResultsDir),
 		jobs:               map[string]manifest.Job{},
 		runs:               map[string]*run{},
 		startDeadlineTimer: time.AfterFunc,
@@ -81,7 +81,7 @@ func New(o Options, jobs []manifest.Job) *Runner {
 		r.jobs[j.Name] = j
 		published = append(published, r.describeJob(j))
 	}
-	r.runStates = ledger.NewRuns(o.Log, published...)
+	r.runStates = agentstate.NewRuns(o.Log, published...)
 	r.loadResults()
 	return r
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -47,7 +47,7 @@ type Options struct {
 type Fleet struct {
 	opts Options
 	// publisher sends workload states to the scalers, and validates their scale and wake requests.
-	publisher         *ledger.Functions
+	publisher         *agentstate.Functions
 	replicaGoroutines sync.WaitGroup
 
 	mu                 sync.Mutex // guards the fields below; never held while waiting
@@ -129,7 +129,7 @@ func (r *replica) requestStop() {
 func New(o Options, functions []manifest.Function) *Fleet {
 	// The 0 is the initial revision (the counter of published state changes). That is safe because the
 	// scalers exit with this program and cannot remember the revisions of an earlier fleet.
-	f := &Fleet{opts: o, publisher: ledger.NewFunctions(o.Log, 0), workloads: map[string]*workload{}}
+	f := &Fleet{opts: o, publisher: agentstate.NewFunctions(o.Log, 0), workloads: map[string]*workload{}}
 	for _, fn := range functions {
 		f.register(fn)
 	}

@@ -22,11 +22,11 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -71,8 +71,8 @@ type Manager struct {
 	agent          Agent
 	syncRequested  notify.Signal
 
-	publishedState  *ledger.Runs  // what scalers watch; written only under mu
-	initialSyncDone chan struct{} // closed after the first full sync
+	publishedState  *agentstate.Runs // what scalers watch; written only under mu
+	initialSyncDone chan struct{}    // closed after the first full sync
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for short engine requests
 
@@ -98,7 +98,7 @@ func NewManager(o Options) *Manager {
 		configuredJobs:  o.Jobs,
 		jobProblems:     o.JobProblems,
 		agent:           o.Agent,
-		publishedState:  ledger.NewRuns(o.Log),
+		publishedState:  agentstate.NewRuns(o.Log),
 		initialSyncDone: make(chan struct{}),
 		requestSlots:    make(chan struct{}, engine.MaxConcurrentRequests),
 		syncRequested:   notify.NewSignal(),

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/shared/ledger"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,8 +14,8 @@ import (
 // runs for lost.
 const runResultsFileName = "ends.json"
 
-func (r *Manager) resultsFile() ledger.ResultFile {
-	return ledger.ResultFile(filepath.Join(r.stateDir, runResultsFileName))
+func (r *Manager) resultsFile() agentstate.ResultFile {
+	return agentstate.ResultFile(filepath.Join(r.stateDir, runResultsFileName))
 }
 
 // SaveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers

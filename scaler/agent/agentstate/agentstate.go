@@ -1,4 +1,4 @@
-// Package ledger is an agent's versioned, in-memory record of its functions, jobs and job runs.
+// Package agentstate is an agent's versioned, in-memory record of its functions, jobs and job runs.
 //
 // An agent is the process that starts replicas and job runs on one machine. It publishes the record, with the
 // results of the runs, to scalers, which decide what should run, through the API of package localapi.
@@ -10,7 +10,7 @@
 // All methods are safe for concurrent use, and none blocks on a watcher. The Admit methods validate a
 // scaler's request. An agent must hold its own lock from such a call until it has published the resulting
 // change, so that no other request comes in between.
-package ledger
+package agentstate
 
 import (
 	"fmt"
