@@ -18,8 +18,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -246,13 +246,13 @@ func (s *testStack) kill(name string) (pid int) {
 	return pid
 }
 
-func (s *testStack) client() *localapi.Client {
+func (s *testStack) client() *agentapi.Client {
 	s.t.Helper()
 	token, err := secret.Read(filepath.Join(s.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return localapi.NewClient(s.stateDir, token)
+	return agentapi.NewClient(s.stateDir, token)
 }
 
 func (s *testStack) eventually(description string, condition func() bool) {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/secret"
@@ -270,7 +270,7 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	s.stateDir = filepath.Clean(s.stateDir)
 	s.start()
 	s.awaitReady()
-	if _, err := localapi.NewClient(s.stateDir, "wrong").Status(t.Context()); err == nil ||
+	if _, err := agentapi.NewClient(s.stateDir, "wrong").Status(t.Context()); err == nil ||
 		!strings.Contains(err.Error(), "401") {
 		t.Errorf("a wrong token: %v", err)
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -65,7 +65,7 @@ func listFunctions(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(err)
 	}
-	client := localapi.NewClient(".", token)
+	client := agentapi.NewClient(".", token)
 	status, _ := client.Status(r.Context()) // on error the list is empty, and the supervisor retries
 	_ = json.NewEncoder(w).Encode(status.Workloads)
 }

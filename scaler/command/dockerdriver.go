@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/secret"
@@ -84,7 +84,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	if len(args) == 1 {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		_, err := localapi.NewClient(cfg.Docker.Dir, token).Status(ctx)
+		_, err := agentapi.NewClient(cfg.Docker.Dir, token).Status(ctx)
 		return err
 	}
 	if len(cfg.Shared.Namespaces) > 1 {

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/shutdown"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -92,7 +92,7 @@ func newStack(o Options, state stackdir.Dir, programs *components.Set, processMa
 // serve opens the agent API, which requires token from its callers, and runs the stack until ctx is done. cancel ends
 // ctx. notes are for each client.
 func (s *stack) serve(ctx context.Context, cancel context.CancelCauseFunc, token string, notes []string) error {
-	options := localapi.Options{
+	options := agentapi.Options{
 		// Runs serves job runs, and Consumers lists the processes whose memory and CPU usage is measured.
 		Backend:   s.fleet,
 		Runs:      s.jobRunner,
@@ -128,11 +128,11 @@ func (s *stack) serve(ctx context.Context, cancel context.CancelCauseFunc, token
 		options.Joins = s.projects
 		options.Reload = s.projects.Reload
 	}
-	listener, err := localapi.Listen(s.state.Root, 0o600)
+	listener, err := agentapi.Listen(s.state.Root, 0o600)
 	if err != nil {
 		return err
 	}
-	server := localapi.New(options)
+	server := agentapi.New(options)
 	err = s.run(ctx, cancel, func(ctx context.Context) error { return server.Run(ctx, listener) })
 	if errors.Is(err, projects.ErrNoClients) {
 		return nil

@@ -1,7 +1,7 @@
 // Package agentstate is an agent's versioned, in-memory record of its functions, jobs and job runs.
 //
 // An agent is the process that starts replicas and job runs on one machine. It publishes the record, with the
-// results of the runs, to scalers, which decide what should run, through the API of package localapi.
+// results of the runs, to scalers, which decide what should run, through the API of package agentapi.
 //
 // The agent records each new state in [Functions] or [Runs], which give each change a sequence number, its
 // revision, and send it to the watching scalers. An epoch numbers the terms of leading scalers, so that
@@ -19,14 +19,14 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // eventLog numbers events and sends them to watchers. It is embedded in Functions and Runs. Its unexported methods
 // must be called with mu held.
 type eventLog struct {
-	feed *localapi.Feed
+	feed *agentapi.Feed
 
 	mu           sync.Mutex // guards the fields below, and the maps in Functions and Runs
 	highestEpoch uint64     // the highest epoch of any request so far
@@ -34,7 +34,7 @@ type eventLog struct {
 }
 
 func newEventLog(log *slog.Logger, revision uint64) eventLog {
-	return eventLog{feed: localapi.NewFeed(log), lastRevision: revision}
+	return eventLog{feed: agentapi.NewFeed(log), lastRevision: revision}
 }
 
 // Revision returns the revision of the last event.
@@ -48,14 +48,14 @@ func (l *eventLog) Revision() uint64 {
 func (l *eventLog) Watchers() int { return l.feed.WatcherCount() }
 
 // Unwatch ends a watch. It does nothing if the watch has already ended.
-func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
+func (l *eventLog) Unwatch(w *agentapi.Watcher) { l.feed.Unwatch(w) }
 
 // checkAndAdvanceEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a
 // later check rejects it, because the request proves that a newer leader exists. action (such as "scaling")
 // and name, the function or run concerned, are only for the error message.
 func (l *eventLog) checkAndAdvanceEpoch(action, name string, epoch uint64) error {
 	if epoch < l.highestEpoch {
-		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrStaleEpoch, l.highestEpoch)
+		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, agentapi.ErrStaleEpoch, l.highestEpoch)
 	}
 	l.highestEpoch = epoch
 	return nil
@@ -63,7 +63,7 @@ func (l *eventLog) checkAndAdvanceEpoch(action, name string, epoch uint64) error
 
 // addWatcher starts a watch that begins with initialEvents. The watcher receives each later change exactly
 // once.
-func (l *eventLog) addWatcher(initialEvents []wire.LocalEvent) *localapi.Watcher {
+func (l *eventLog) addWatcher(initialEvents []wire.LocalEvent) *agentapi.Watcher {
 	return l.feed.Watch(initialEvents, l.lastRevision)
 }
 

@@ -9,14 +9,14 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 var discardLog = slog.New(slog.DiscardHandler)
 
 // drainEvents returns the events that are buffered for w, without blocking.
-func drainEvents(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
+func drainEvents(t *testing.T, w *agentapi.Watcher) (events []wire.LocalEvent) {
 	t.Helper()
 	// w.First holds the initial snapshot, and w.Next the later events.
 	lines := w.First
@@ -34,7 +34,7 @@ func drainEvents(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
 }
 
 // expectEvents checks the events buffered for w. Each wanted event has the form "revision type name".
-func expectEvents(t *testing.T, w *localapi.Watcher, want ...string) {
+func expectEvents(t *testing.T, w *agentapi.Watcher, want ...string) {
 	t.Helper()
 	var got []string
 	for _, e := range drainEvents(t, w) {
@@ -49,7 +49,7 @@ func TestSlowWatcherIsDroppedWithoutBlocking(t *testing.T) {
 	t.Parallel()
 	f := NewFunctions(discardLog, 1)
 	slow := f.Watch()
-	const watchBuffer = 1024 // the events that a localapi.Feed buffers per watcher
+	const watchBuffer = 1024 // the events that a agentapi.Feed buffers per watcher
 	for range watchBuffer + 1 {
 		f.PublishComponent(wire.LocalComponent{Name: "edge-0", Alive: true})
 	}
@@ -89,7 +89,7 @@ func TestConcurrentWatchGetsEachChangeOnce(t *testing.T) {
 			r.Publish(wire.LocalRun{Name: "a", Attempts: attempt})
 		}
 	})
-	watchers := make([]*localapi.Watcher, 8)
+	watchers := make([]*agentapi.Watcher, 8)
 	for i := range watchers {
 		wg.Go(func() { watchers[i] = r.Watch() })
 	}

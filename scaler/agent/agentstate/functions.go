@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"reflect"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -132,7 +132,7 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 	defer f.mu.Unlock()
 	state, exists := f.workloads[request.Function]
 	if !exists {
-		return false, fmt.Errorf("scaling %q: %w", request.Function, localapi.ErrUnknownFunction)
+		return false, fmt.Errorf("scaling %q: %w", request.Function, agentapi.ErrUnknownFunction)
 	}
 	if err := f.checkAndAdvanceEpoch("scaling", request.Function, request.Epoch); err != nil {
 		return false, err
@@ -140,10 +140,10 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 	switch {
 	case request.Replicas < 0 || request.Replicas > maxReplicas:
 		return false, fmt.Errorf("scaling %s to %d replicas: %w: 0–%d",
-			request.Function, request.Replicas, localapi.ErrInvalid, maxReplicas)
+			request.Function, request.Replicas, agentapi.ErrInvalid, maxReplicas)
 	case state.Fixed: // the replica count is fixed at one, because the user runs that replica under a debugger
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
-			request.Function, localapi.ErrInvalid)
+			request.Function, agentapi.ErrInvalid)
 	case request.IfRevision != state.Revision:
 		return false, revisionConflictError("scaling", state, request.IfRevision)
 	}
@@ -158,7 +158,7 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 	state, exists := f.workloads[request.Function]
 	switch {
 	case !exists:
-		return false, fmt.Errorf("waking %q: %w", request.Function, localapi.ErrUnknownFunction)
+		return false, fmt.Errorf("waking %q: %w", request.Function, agentapi.ErrUnknownFunction)
 	case state.Wanted > 0:
 		return false, nil
 	// IfRevision is the revision that the request expects the function to have; 0 accepts any.
@@ -170,11 +170,11 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 
 func revisionConflictError(action string, state wire.LocalWorkload, expectedRevision uint64) error {
 	return fmt.Errorf("%s %s if its revision is %d: %w (%d)",
-		action, state.Name, expectedRevision, localapi.ErrConflict, state.Revision)
+		action, state.Name, expectedRevision, agentapi.ErrConflict, state.Revision)
 }
 
 // Watch starts a watch of functions and components. Call Unwatch to end it.
-func (f *Functions) Watch() *localapi.Watcher {
+func (f *Functions) Watch() *agentapi.Watcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var initialEvents []wire.LocalEvent

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -70,14 +70,14 @@ func TestAdmitScaleChecksEpochAndRevision(t *testing.T) {
 		{"scale down", "awake", 0, 7, 2, true, nil},
 		{"unchanged count", "awake", 2, 7, 2, false, nil},
 		{"maximum count", "awake", 1024, 7, 2, true, nil},
-		{"too many", "awake", 1025, 7, 2, false, localapi.ErrInvalid},
-		{"negative", "awake", -1, 7, 2, false, localapi.ErrInvalid},
-		{"fixed", "fixed", 0, 7, 3, false, localapi.ErrInvalid},
-		{"unknown", "nobody", 1, 7, 0, false, localapi.ErrUnknownFunction},
-		{"no revision", "awake", 0, 7, 0, false, localapi.ErrConflict},
-		{"an older epoch, for another function", "asleep", 1, 6, 1, false, localapi.ErrStaleEpoch},
-		{"a newer epoch and another revision", "awake", 0, 9, 1, false, localapi.ErrConflict},
-		{"a rejected request has still raised the epoch", "awake", 0, 8, 2, false, localapi.ErrStaleEpoch},
+		{"too many", "awake", 1025, 7, 2, false, agentapi.ErrInvalid},
+		{"negative", "awake", -1, 7, 2, false, agentapi.ErrInvalid},
+		{"fixed", "fixed", 0, 7, 3, false, agentapi.ErrInvalid},
+		{"unknown", "nobody", 1, 7, 0, false, agentapi.ErrUnknownFunction},
+		{"no revision", "awake", 0, 7, 0, false, agentapi.ErrConflict},
+		{"an older epoch, for another function", "asleep", 1, 6, 1, false, agentapi.ErrStaleEpoch},
+		{"a newer epoch and another revision", "awake", 0, 9, 1, false, agentapi.ErrConflict},
+		{"a rejected request has still raised the epoch", "awake", 0, 8, 2, false, agentapi.ErrStaleEpoch},
 	} {
 		change, err := f.AdmitScale(wire.LocalScale{
 			Function:   step.function,
@@ -100,9 +100,9 @@ func TestAdmitWakeStartsOnlySleepingFunctions(t *testing.T) {
 	}{
 		{Function: "asleep"}:                {true, nil},
 		{Function: "asleep", IfRevision: 1}: {true, nil},
-		{Function: "asleep", IfRevision: 2}: {false, localapi.ErrConflict},
+		{Function: "asleep", IfRevision: 2}: {false, agentapi.ErrConflict},
 		{Function: "awake", IfRevision: 1}:  {false, nil},
-		{Function: "nobody"}:                {false, localapi.ErrUnknownFunction},
+		{Function: "nobody"}:                {false, agentapi.ErrUnknownFunction},
 	} {
 		if asleep, err := f.AdmitWake(request); asleep != want.mustStart || !errors.Is(err, want.err) {
 			t.Errorf("%+v: %v, %v; want %v, %v", request, asleep, err, want.mustStart, want.err)

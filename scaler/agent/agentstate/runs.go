@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"reflect"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -112,7 +112,7 @@ func (r *Runs) FinishedRuns() []wire.LocalRun {
 }
 
 // Watch starts a watch of jobs and runs. Call Unwatch to end it.
-func (r *Runs) Watch() *localapi.Watcher {
+func (r *Runs) Watch() *agentapi.Watcher {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var initialEvents []wire.LocalEvent

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -50,13 +50,13 @@ func TestStartsAndDropsShareOneEpoch(t *testing.T) {
 	if err := errors.Join(r.AdmitStart("a", 5), r.AdmitDrop("a", 5)); err != nil {
 		t.Error(err)
 	}
-	if err := r.AdmitDrop("a", 4); !errors.Is(err, localapi.ErrStaleEpoch) {
+	if err := r.AdmitDrop("a", 4); !errors.Is(err, agentapi.ErrStaleEpoch) {
 		t.Errorf("AdmitDrop with a stale epoch: got %v, want ErrEpoch", err)
 	}
 	if err := r.AdmitDrop("a", 6); err != nil {
 		t.Error(err)
 	}
-	if err := r.AdmitStart("b", 5); !errors.Is(err, localapi.ErrStaleEpoch) {
+	if err := r.AdmitStart("b", 5); !errors.Is(err, agentapi.ErrStaleEpoch) {
 		t.Errorf("AdmitStart with a stale epoch: got %v, want ErrEpoch", err)
 	}
 }

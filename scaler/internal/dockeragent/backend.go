@@ -13,29 +13,29 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Watch implements localapi.Backend.
-func (d *Driver) Watch() *localapi.Watcher { return d.publishedState.Watch() }
+// Watch implements agentapi.Backend.
+func (d *Driver) Watch() *agentapi.Watcher { return d.publishedState.Watch() }
 
-// Unwatch implements localapi.Backend.
-func (d *Driver) Unwatch(w *localapi.Watcher) { d.publishedState.Unwatch(w) }
+// Unwatch implements agentapi.Backend.
+func (d *Driver) Unwatch(w *agentapi.Watcher) { d.publishedState.Unwatch(w) }
 
-// Revision implements localapi.Backend.
+// Revision implements agentapi.Backend.
 func (d *Driver) Revision() uint64 { return d.publishedState.Revision() }
 
-// Status implements localapi.Backend.
+// Status implements agentapi.Backend.
 func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.publishedState.Components(), d.publishedState.Workloads()
 }
 
-// CopyReplicaLog implements localapi.Backend. It copies the log of the named replica to w, or that of the most
+// CopyReplicaLog implements agentapi.Backend. It copies the log of the named replica to w, or that of the most
 // recently started one if replica is empty. A stopped container keeps its log, so following continues across
 // sleep and wake.
 func (d *Driver) CopyReplicaLog(
@@ -53,7 +53,7 @@ func (d *Driver) CopyReplicaLog(
 	}
 	d.mu.Unlock()
 	if source == nil {
-		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknownFunction, function, replica)
+		return fmt.Errorf("%w: %s has no container %q", agentapi.ErrUnknownFunction, function, replica)
 	}
 	return d.engine.StreamLogs(ctx, w, source.state.ID, options, func(*container.InspectResponse) bool { return true })
 }

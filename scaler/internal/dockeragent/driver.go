@@ -13,6 +13,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
@@ -23,7 +24,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -45,7 +45,7 @@ type Options struct {
 	Log         *slog.Logger
 }
 
-// Driver runs the functions of one engine. It implements localapi.Backend.
+// Driver runs the functions of one engine. It implements agentapi.Backend.
 type Driver struct {
 	opts            Options
 	engine          *engine.Client
@@ -164,7 +164,7 @@ func New(o Options) (*Driver, error) {
 	return d, nil
 }
 
-// Scale implements localapi.Backend.
+// Scale implements agentapi.Backend.
 func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -175,7 +175,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
 	if reason := d.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
-		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, localapi.ErrInvalid, reason)
+		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, agentapi.ErrInvalid, reason)
 	}
 	if s.Replicas > 0 && w.isKeptStopped() {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, errKeptStopped)
@@ -193,7 +193,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	return d.publishedState.ScaleResponse(s.Function), err
 }
 
-// Wake implements localapi.Backend.
+// Wake implements agentapi.Backend.
 func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -223,7 +223,7 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 		reason = "it has no port and exited with code 0; if it should keep running, " +
 			"add to its service: restart: unless-stopped"
 	}
-	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
+	return after, fmt.Errorf("waking %s: %w: %s", s.Function, agentapi.ErrInvalid, reason)
 }
 
 // findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
@@ -231,14 +231,14 @@ func (d *Driver) findScalable(name string) (*workload, error) {
 	w := d.workloadByName[name]
 	switch {
 	case w == nil || w.planner.IsOrphaned():
-		return nil, localapi.ErrUnknownFunction
+		return nil, agentapi.ErrUnknownFunction
 	case d.shuttingDown:
-		return w, localapi.ErrStopping
+		return w, agentapi.ErrStopping
 	case d.engineUnreachable:
 		return w, engine.ErrUnreachable
 	}
 	if problems := w.problems(); len(problems) > 0 {
-		return w, fmt.Errorf("%w: %s", localapi.ErrInvalid, problems[0])
+		return w, fmt.Errorf("%w: %s", agentapi.ErrInvalid, problems[0])
 	}
 	return w, nil
 }

@@ -3,12 +3,12 @@ package dockeragent
 import (
 	"errors"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var _ localapi.Names = (*Driver)(nil)
+var _ agentapi.Names = (*Driver)(nil)
 
 func (k workloadKey) service() names.Service {
 	return names.Service{Project: k.project, ShortName: k.name}
@@ -59,7 +59,7 @@ func (d *Driver) unpublish(w *workload) {
 	delete(d.workloadByName, w.functionName)
 }
 
-// SettleClaim implements localapi.Names.
+// SettleClaim implements agentapi.Names.
 func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,13 +68,13 @@ func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 	d.runs.RequestSync() // the name may be a job's
 }
 
-// ReleaseName implements localapi.Names.
+// ReleaseName implements agentapi.Names.
 func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	project, err = d.names.Release(request.Name, request.Project)
 	if errors.Is(err, names.ErrNotOwned) {
-		return "", localapi.ErrUnknownFunction
+		return "", agentapi.ErrUnknownFunction
 	}
 	d.applyNames()
 	d.runs.RequestSync() // the name may be a job's

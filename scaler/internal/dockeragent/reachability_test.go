@@ -9,11 +9,11 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -70,7 +70,7 @@ func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
 			t.Errorf("NoScaleDown of db = %q, want it to contain %q", db.NoScaleDown, want)
 		}
 		_, err := d.Scale(wire.LocalScale{Function: "db", Epoch: 1})
-		if isRefused := errors.Is(err, localapi.ErrInvalid); isRefused != (want != "") {
+		if isRefused := errors.Is(err, agentapi.ErrInvalid); isRefused != (want != "") {
 			t.Errorf("case %q: Scale() to zero = %v, want ErrInvalid: %t", want, err, want != "")
 		}
 	}

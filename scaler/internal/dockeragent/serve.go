@@ -6,7 +6,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 )
 
 // Serve runs the driver, and the API through which scalers use it, until ctx is done. The API's socket in the
@@ -30,14 +30,14 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 				return
 			}
 		}
-		listener, err := localapi.Listen(d.opts.StateDir, 0o666)
+		listener, err := agentapi.Listen(d.opts.StateDir, 0o666)
 		if err != nil {
 			stop(err)
 			return
 		}
 		d.opts.Log.Info("serving scalers", "socket", listener.Addr().String())
 		// Consumers lists the containers whose memory and CPU usage the API reports.
-		server := localapi.New(localapi.Options{
+		server := agentapi.New(agentapi.Options{
 			Backend:     d,
 			Runs:        d.runs,
 			Consumers:   d.listConsumers,

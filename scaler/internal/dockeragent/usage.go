@@ -7,9 +7,9 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
 // Every SlimFaas image has this label, and its containers inherit it (deploy/Dockerfile).
@@ -20,13 +20,13 @@ var slimfaasEntryPoints = []string{"/edge", "/queue", "/scaler"}
 
 // listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the
 // replicas that have started. One that has become unready counts too, because it may be too busy for its health check.
-func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consumer) {
-	add := func(id string, c localapi.Consumer) {
-		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.ReadStats(ctx, id) }
+func (d *Driver) listConsumers(ctx context.Context) (consumers []agentapi.Consumer) {
+	add := func(id string, c agentapi.Consumer) {
+		c.Read = func(ctx context.Context) (agentapi.Reading, error) { return d.engine.ReadStats(ctx, id) }
 		consumers = append(consumers, c)
 	}
 	for _, id := range d.slimfaasContainerIDs(ctx) {
-		add(id, localapi.Consumer{ID: id})
+		add(id, agentapi.Consumer{ID: id})
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -37,7 +37,7 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consum
 		for _, r := range w.planner.Replicas() {
 			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].WasReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.
-				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.planner.PausesToSleep})
+				add(r.ID, agentapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.planner.PausesToSleep})
 			}
 		}
 	}

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // errKeptStopped refuses a scaler that has not learned of the stop yet.
-var errKeptStopped = fmt.Errorf("%w: it was stopped manually; start it with docker start", localapi.ErrInvalid)
+var errKeptStopped = fmt.Errorf("%w: it was stopped manually; start it with docker start", agentapi.ErrInvalid)
 
 func (w *workload) isKeptStopped() bool { return !w.planner.KeptStoppedSince().IsZero() }
 
@@ -20,7 +20,7 @@ func (d *Driver) endUserStop(request wire.LocalOperatorWake) error {
 	defer d.mu.Unlock()
 	w := d.workloadByName[request.Function]
 	if w == nil {
-		return localapi.ErrUnknownFunction
+		return agentapi.ErrUnknownFunction
 	}
 	w.planner.EndUserStops(time.UnixMilli(request.UnixMs))
 	d.publishWorkload(w)

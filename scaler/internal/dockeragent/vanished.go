@@ -42,7 +42,7 @@ func (d *Driver) recordGone(service names.Service) {
 	}
 }
 
-// Vanished implements localapi.Names.
+// Vanished implements agentapi.Names.
 func (d *Driver) Vanished() []wire.LocalVanished {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -17,9 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/edge/cli"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -135,7 +135,7 @@ func (s Stack) Restart(ctx context.Context, request wire.LocalRestart) error {
 	if err != nil {
 		return err
 	}
-	_, result, err := localapi.NewClient(s.Dir, token).PostScaleRequest(ctx, wire.LocalPathRestart, request)
+	_, result, err := agentapi.NewClient(s.Dir, token).PostScaleRequest(ctx, wire.LocalPathRestart, request)
 	if err == nil && result.Error != "" {
 		return errors.New(result.Error)
 	}
@@ -151,7 +151,7 @@ func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	status, err := localapi.NewClient(dir, token).Status(ctx)
+	status, err := agentapi.NewClient(dir, token).Status(ctx)
 	if err != nil {
 		return status, fmt.Errorf("no stack is running in %s: %w", dir, err)
 	}

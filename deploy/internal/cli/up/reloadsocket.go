@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -32,7 +32,7 @@ func (o *options) requestReload(ctx context.Context, dir string, command []strin
 	if err != nil {
 		return err
 	}
-	result, err := localapi.NewClient(sessions.path(pid, socketDirExt), "").Reload(ctx, wire.LocalReload{})
+	result, err := agentapi.NewClient(sessions.path(pid, socketDirExt), "").Reload(ctx, wire.LocalReload{})
 	if result.Error != "" {
 		return program.UsageErrorf("%s", result.Error)
 	}
@@ -80,7 +80,7 @@ func (s *session) listenForReloads(dir string) (stop func(), err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	listener, err := localapi.Listen(dir, 0o600)
+	listener, err := agentapi.Listen(dir, 0o600)
 	if err != nil {
 		return nil, err
 	}

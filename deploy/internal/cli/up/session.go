@@ -19,7 +19,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -56,7 +56,7 @@ type session struct {
 	showsNotice     atomic.Pointer[func(line string) bool]
 
 	logFollower    *logFollower
-	client         *localapi.Client
+	client         *agentapi.Client
 	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
 	printedNotes   []string
@@ -79,14 +79,14 @@ func (s *session) run(ctx context.Context) error {
 		}
 		joinStartedAt := time.Now()
 		err = s.join(ctx)
-		var rejection *localapi.JoinRejectedError
+		var rejection *agentapi.JoinRejectedError
 		switch {
 		case ctx.Err() != nil:
 			s.awaitShutdown()
 			return nil
-		case errors.Is(err, localapi.ErrJoinUnsupported):
+		case errors.Is(err, agentapi.ErrJoinUnsupported):
 			return errForegroundStack
-		case errors.Is(err, localapi.ErrSupervisorUnavailable) &&
+		case errors.Is(err, agentapi.ErrSupervisorUnavailable) &&
 			(unavailableSince.IsZero() || joinStartedAt.Sub(unavailableSince) < supervisorStartTimeout):
 			// The stack is stopping, because its last client has just left. Retry, which starts a new stack.
 			if unavailableSince.IsZero() {

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/secret"
@@ -37,7 +37,7 @@ const SuperviseCommand = "supervise"
 // connectOrStart returns a client for the supervisor of the stack at l, and starts the supervisor if
 // necessary. The supervisor is the background process that runs the stack: SlimFaas' own programs and the
 // functions. A file lock ensures that only one of several concurrent callers starts it.
-func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
+func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*agentapi.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
 	if err := os.MkdirAll(l.stateDir, 0o700); err != nil {
@@ -73,7 +73,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 }
 
 // tryConnect returns a client for the running supervisor, or nil if none responds.
-func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
+func (l stackLocation) tryConnect(ctx context.Context) *agentapi.Client {
 	// The agent token authenticates requests to the supervisor's API.
 	token, err := secret.Read(filepath.Join(l.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
@@ -81,7 +81,7 @@ func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	client := localapi.NewClient(l.stateDir, token)
+	client := agentapi.NewClient(l.stateDir, token)
 	if _, err := client.Status(ctx); err != nil {
 		return nil
 	}

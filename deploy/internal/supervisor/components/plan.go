@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
@@ -223,7 +223,7 @@ func (p launchPlan) scalerSpec(i int) process.Spec {
 	name := scalerName(i)
 	overrides := map[string]string{
 		// The scaler has replicas started as local processes, by calling the supervisor on its socket.
-		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.stateDir.Root),
+		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": agentapi.SocketPath(p.stateDir.Root),
 	}
 	if p.dockerDriverDir != "" {
 		overrides = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDriverDir}

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -78,7 +78,7 @@ func (s *Set) Start(
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopping {
-		return nil, localapi.ErrStopping
+		return nil, agentapi.ErrStopping
 	}
 	for i, p := range processes {
 		started = append(started, &Helper{
@@ -212,7 +212,7 @@ func (s *Set) Restart(name string, evenIfExited bool) error {
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.helpers, func(h *Helper) bool { return h.Name() == PrefixedName(name) })
 	if i < 0 {
-		return fmt.Errorf("restarting process %q: %w", name, localapi.ErrUnknownFunction)
+		return fmt.Errorf("restarting process %q: %w", name, agentapi.ErrUnknownFunction)
 	}
 	if evenIfExited {
 		s.helpers[i].RequestStart()

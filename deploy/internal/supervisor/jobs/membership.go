@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -18,11 +18,11 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopping {
-		return fmt.Errorf("adding jobs: %w", localapi.ErrStopping)
+		return fmt.Errorf("adding jobs: %w", agentapi.ErrStopping)
 	}
 	for _, j := range jobs {
 		if _, exists := r.jobs[j.Name]; exists {
-			return fmt.Errorf("adding %s: %w: it already exists", j.Name, localapi.ErrConflict)
+			return fmt.Errorf("adding %s: %w: it already exists", j.Name, agentapi.ErrConflict)
 		}
 	}
 	for _, j := range jobs {

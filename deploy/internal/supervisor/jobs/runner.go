@@ -19,10 +19,10 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -39,7 +39,7 @@ type Options struct {
 	Log         *slog.Logger
 }
 
-// Runner holds the jobs of one stack and executes their runs. It implements localapi.Runs.
+// Runner holds the jobs of one stack and executes their runs. It implements agentapi.Runs.
 type Runner struct {
 	opts          Options
 	runStates     *agentstate.Runs // the state of each run, as published to scalers; written only under mu
@@ -86,18 +86,18 @@ func New(o Options, jobs []manifest.Job) *Runner {
 	return r
 }
 
-// StartRun implements localapi.Runs. It starts a run and returns its state. If a run of that name exists, it
+// StartRun implements agentapi.Runs. It starts a run and returns its state. If a run of that name exists, it
 // only returns the state. For an unknown job it returns ErrUnknownFunction, the API's "not found" error,
 // unless Options.AllowUnknownJobs is set.
 func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	var requested job.Run
 	if err := json.Unmarshal(request.Run, &requested); err != nil {
-		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %w", request.Name, localapi.ErrInvalid, err)
+		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %w", request.Name, agentapi.ErrInvalid, err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopping {
-		return wire.LocalRun{}, fmt.Errorf("starting %s: %w", request.Name, localapi.ErrStopping)
+		return wire.LocalRun{}, fmt.Errorf("starting %s: %w", request.Name, agentapi.ErrStopping)
 	}
 	// AdmitStart rejects a scaler that is no longer the leader: its epoch (leadership term) is lower than one
 	// seen before.
@@ -107,9 +107,9 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	j, jobExists := r.jobs[request.Job]
 	switch {
 	case !jobExists && !r.opts.AllowUnknownJobs:
-		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknownFunction)
+		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, agentapi.ErrUnknownFunction)
 	case request.Name == "" || strings.Trim(request.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
-		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", localapi.ErrInvalid, request.Name)
+		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", agentapi.ErrInvalid, request.Name)
 	case r.runs[request.Name] != nil:
 		return r.runStates.Run(request.Name), nil
 	}
@@ -117,7 +117,7 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
 			variable.ResourceFieldRef != nil {
 			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to a Kubernetes object",
-				request.Name, localapi.ErrInvalid, variable.Name)
+				request.Name, agentapi.ErrInvalid, variable.Name)
 		}
 	}
 	rn := &run{name: request.Name, jobName: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
@@ -149,7 +149,7 @@ func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 	r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 }
 
-// DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's leadership term; a
+// DropRun implements agentapi.Runs. It stops a run and deletes it. epoch is the scaler's leadership term; a
 // request from an earlier leader is rejected.
 func (r *Runner) DropRun(name string, epoch uint64) error {
 	deleted, err := r.deleteOrRequestStop(name, epoch)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -151,8 +151,8 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 		t.Errorf("run lasted from %d to %d, want a start time that is not after the end",
 			run.StartedUnixMs, run.EndedUnixMs)
 	}
-	if err := r.DropRun("ends", 4); !errors.Is(err, localapi.ErrStaleEpoch) {
-		t.Errorf("DropRun() by a deposed leader = %v, want %v", err, localapi.ErrStaleEpoch)
+	if err := r.DropRun("ends", 4); !errors.Is(err, agentapi.ErrStaleEpoch) {
+		t.Errorf("DropRun() by a deposed leader = %v, want %v", err, agentapi.ErrStaleEpoch)
 	}
 	var log strings.Builder
 	// Copy the last 2 lines of the run's log. The true argument follows the log until the run has ended.
@@ -166,7 +166,7 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 	waitForState(wire.LocalEventRunDeleted)
 	// ErrUnknownFunction is also the error for an unknown run.
 	err = r.CopyRunLog(t.Context(), &log, "ends", logquery.Options{TailLines: 2})
-	if !errors.Is(err, localapi.ErrUnknownFunction) {
+	if !errors.Is(err, agentapi.ErrUnknownFunction) {
 		t.Errorf("the dropped run still has output: %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -145,7 +145,7 @@ func (c *clientSet) tryAcquireNames(
 		} else if owner != nil && owner != session {
 			return nil, fmt.Errorf("the %s %s of %s %w: apply an edit with `slimfaas up --reload`, "+
 				"stop it with `slimfaas down`, or choose another name with --name",
-				entry.Kind, entry.DeclaredName, projectDir, localapi.ErrAlreadyRunning)
+				entry.Kind, entry.DeclaredName, projectDir, agentapi.ErrAlreadyRunning)
 		}
 	}
 	if err := c.names.write(); err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
 )
@@ -146,7 +146,7 @@ func findListeningFunction(ctx context.Context, stateDir string, port int) strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, otherStackTimeout)
 	defer cancel()
-	status, _ := localapi.NewClient(stateDir, token).Status(ctx) // the caller then names the process
+	status, _ := agentapi.NewClient(stateDir, token).Status(ctx) // the caller then names the process
 	entries, _ := statedir.ReadNames(filepath.Join(stateDir, statedir.NamesFile))
 	for _, w := range status.Workloads {
 		spec, _ := function.Parse(w.Name, w.Annotations)

@@ -10,21 +10,21 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Join implements localapi.Joins. It adds the project of one `slimfaas up` command to the stack, runs it
+// Join implements agentapi.Joins. It adds the project of one `slimfaas up` command to the stack, runs it
 // until ctx is done or the stack stops, and reports its progress through send.
 func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	// Concat keeps the environment non-nil, because nil would mean "inherit the supervisor's environment".
 	projectParts, err := manifest.DecodeParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
-		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
+		return fmt.Errorf("%w: %w", agentapi.ErrInvalid, err)
 	}
 	if !m.clients.addClient() {
-		return localapi.ErrStopping
+		return agentapi.ErrStopping
 	}
 	session := &clientSession{}
 	joined := &project{request: request, session: session, appliedParts: request.Parts, upArgs: projectParts.UpArgs}

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -85,16 +85,16 @@ func (m *Manager) Reload(ctx context.Context, request wire.LocalReload) (wire.Lo
 	p := m.projects[request.Session]
 	m.mu.Unlock()
 	if p == nil {
-		return wire.LocalJoined{}, fmt.Errorf("%w: the project is not running", localapi.ErrInvalid)
+		return wire.LocalJoined{}, fmt.Errorf("%w: the project is not running", agentapi.ErrInvalid)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.hasEnded {
-		return wire.LocalJoined{}, localapi.ErrStopping
+		return wire.LocalJoined{}, agentapi.ErrStopping
 	}
 	parts, err := manifest.DecodeParts(request.Parts, slices.Concat([]string{}, p.request.Environ))
 	if err != nil {
-		return wire.LocalJoined{}, fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
+		return wire.LocalJoined{}, fmt.Errorf("%w: %w", agentapi.ErrInvalid, err)
 	}
 	parts.Processes = nil
 	outgoing := p.outgoingFunctions(parts.Functions)

@@ -20,9 +20,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -43,7 +43,7 @@ type Options struct {
 	Log            *slog.Logger
 }
 
-// Fleet runs all functions of one stack. It implements localapi.Backend, and so serves the scalers' requests.
+// Fleet runs all functions of one stack. It implements agentapi.Backend, and so serves the scalers' requests.
 type Fleet struct {
 	opts Options
 	// publisher sends workload states to the scalers, and validates their scale and wake requests.
@@ -184,7 +184,7 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]
 	if w != nil && f.stopping {
-		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("scaling %s: %w", s.Function, localapi.ErrStopping)
+		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("scaling %s: %w", s.Function, agentapi.ErrStopping)
 	}
 	mustScale, err := f.publisher.AdmitScale(s)
 	if mustScale {
@@ -203,7 +203,7 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]
 	if w != nil && f.stopping {
-		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("waking %s: %w", s.Function, localapi.ErrStopping)
+		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("waking %s: %w", s.Function, agentapi.ErrStopping)
 	}
 	mustStart, err := f.publisher.AdmitWake(s)
 	if mustStart {

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -83,7 +83,7 @@ func testMain(m *testing.M) int {
 type fleetFixture struct {
 	t            *testing.T
 	fleet        *Fleet
-	watcher      *localapi.Watcher
+	watcher      *agentapi.Watcher
 	functionName string
 	state        wire.LocalWorkload
 	stateHistory []wire.LocalWorkload
@@ -249,10 +249,10 @@ func TestWakeScalesOnlyFromZero(t *testing.T) {
 		Function:   fixture.functionName,
 		IfRevision: first.Revision,
 	}); !errors.Is(err,
-		localapi.ErrConflict) {
+		agentapi.ErrConflict) {
 		t.Errorf("waking under an old revision: %v, want a conflict", err)
 	}
-	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknownFunction) {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, agentapi.ErrUnknownFunction) {
 		t.Errorf("waking nobody: %v", err)
 	}
 }
@@ -273,39 +273,39 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 			Replicas:   0,
 			Epoch:      6,
 			IfRevision: current.Revision,
-		}, localapi.ErrStaleEpoch},
+		}, agentapi.ErrStaleEpoch},
 		{"stale revision", wire.LocalScale{
 			Function:   fixture.functionName,
 			Replicas:   0,
 			Epoch:      7,
 			IfRevision: current.Revision - 1,
-		}, localapi.ErrConflict},
-		{"revision missing", wire.LocalScale{Function: fixture.functionName, Replicas: 0, Epoch: 7}, localapi.ErrConflict},
+		}, agentapi.ErrConflict},
+		{"revision missing", wire.LocalScale{Function: fixture.functionName, Replicas: 0, Epoch: 7}, agentapi.ErrConflict},
 		{"negative replica count", wire.LocalScale{
 			Function:   fixture.functionName,
 			Replicas:   -1,
 			Epoch:      7,
 			IfRevision: current.Revision,
-		}, localapi.ErrInvalid},
-		{"unknown function", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknownFunction},
+		}, agentapi.ErrInvalid},
+		{"unknown function", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, agentapi.ErrUnknownFunction},
 		{"newer epoch, stale revision", wire.LocalScale{
 			Function:   fixture.functionName,
 			Replicas:   0,
 			Epoch:      9,
 			IfRevision: 1,
-		}, localapi.ErrConflict},
+		}, agentapi.ErrConflict},
 		{"epoch older than that of the rejected request", wire.LocalScale{
 			Function:   fixture.functionName,
 			Replicas:   0,
 			Epoch:      8,
 			IfRevision: current.Revision,
-		}, localapi.ErrStaleEpoch},
+		}, agentapi.ErrStaleEpoch},
 	} {
 		scaled, err := fixture.fleet.Scale(c.scale)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if !errors.Is(c.want, localapi.ErrUnknownFunction) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
+		if !errors.Is(c.want, agentapi.ErrUnknownFunction) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
 			t.Errorf("%s: returned %+v, want the current state", c.name, scaled)
 		}
 	}
@@ -333,7 +333,7 @@ func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 		Replicas:   0,
 		Epoch:      1,
 		IfRevision: debugFixture.state.Revision,
-	}); !errors.Is(err, localapi.ErrInvalid) {
+	}); !errors.Is(err, agentapi.ErrInvalid) {
 		t.Errorf("scaling it: %v", err)
 	}
 	fixture.scale(0, 1)

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -60,7 +60,7 @@ func TestUnreadyReplicaIsStillMeasured(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	fixture.waitFor("unready", func(w wire.LocalWorkload) bool { return w.Replicas[0].State == wire.LocalNotReady })
-	if !slices.ContainsFunc(fixture.fleet.UsageSources(t.Context()), func(c localapi.Consumer) bool {
+	if !slices.ContainsFunc(fixture.fleet.UsageSources(t.Context()), func(c agentapi.Consumer) bool {
 		return c.Function == fixture.functionName
 	}) {
 		t.Error("the unready replica is not measured")

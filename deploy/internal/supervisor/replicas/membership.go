@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 )
 
 // Add adds functions to a running fleet (the set of functions whose replicas run as local processes), either
@@ -17,11 +17,11 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.stopping {
-		return fmt.Errorf("adding functions: %w", localapi.ErrStopping)
+		return fmt.Errorf("adding functions: %w", agentapi.ErrStopping)
 	}
 	for _, fn := range functions {
 		if f.workloads[fn.Name] != nil {
-			return fmt.Errorf("adding %s: %w: it already exists", fn.Name, localapi.ErrConflict)
+			return fmt.Errorf("adding %s: %w: it already exists", fn.Name, agentapi.ErrConflict)
 		}
 	}
 	for _, fn := range functions {

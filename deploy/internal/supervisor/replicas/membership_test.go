@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -20,7 +20,7 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 		t.Fatal(err)
 	}
 	fixture.fleet.Start() // a second Start has no effect
-	if err := fixture.fleet.Add([]manifest.Function{other}); !errors.Is(err, localapi.ErrConflict) {
+	if err := fixture.fleet.Add([]manifest.Function{other}); !errors.Is(err, agentapi.ErrConflict) {
 		t.Errorf("added twice: %v", err)
 	}
 	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
@@ -47,7 +47,7 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 		t.Errorf("when it has left there are %+v", workloads)
 	}
 	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); !errors.Is(err,
-		localapi.ErrUnknownFunction) {
+		agentapi.ErrUnknownFunction) {
 		t.Errorf("waking what has left: %v", err)
 	}
 	other.Name = fixture.functionName

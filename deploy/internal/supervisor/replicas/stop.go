@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,11 +23,11 @@ func (f *Fleet) Restart(name string) error {
 	w := f.workloads[name]
 	switch {
 	case w == nil:
-		return fmt.Errorf("restarting %q: %w", name, localapi.ErrUnknownFunction)
+		return fmt.Errorf("restarting %q: %w", name, agentapi.ErrUnknownFunction)
 	case f.stopping:
-		return fmt.Errorf("restarting %s: %w", name, localapi.ErrStopping)
+		return fmt.Errorf("restarting %s: %w", name, agentapi.ErrStopping)
 	case w.fn.DebugURL != "":
-		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, localapi.ErrInvalid)
+		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, agentapi.ErrInvalid)
 	}
 	for _, r := range w.activeReplicas() {
 		r.drainTimeout = wire.WatchDrainTimeout

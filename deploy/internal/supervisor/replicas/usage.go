@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// UsageSources returns the processes whose CPU and memory usage is reported, each as a localapi.Consumer: the
+// UsageSources returns the processes whose CPU and memory usage is reported, each as a agentapi.Consumer: the
 // supervisor, the components (edge, queue and scaler processes), and the replicas that have started. One that
 // has become unready counts too, because it may be too busy for its health check.
-func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
-	var sources []localapi.Consumer
+func (f *Fleet) UsageSources(context.Context) []agentapi.Consumer {
+	var sources []agentapi.Consumer
 	for _, pid := range f.ComponentPIDs() {
 		sources = append(sources, componentUsageSource(pid))
 	}
@@ -51,20 +51,20 @@ func (f *Fleet) ComponentPIDs() []int {
 	return pids
 }
 
-func componentUsageSource(pid int) localapi.Consumer {
+func componentUsageSource(pid int) agentapi.Consumer {
 	return newUsageSource(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
 }
 
 // newUsageSource wraps readUsage, which returns the memory in bytes and the total CPU time. id distinguishes
 // the process from earlier and later ones. function is empty for SlimFaas' own processes.
-func newUsageSource(id, function string, readUsage func() (int64, time.Duration, error)) localapi.Consumer {
-	return localapi.Consumer{
+func newUsageSource(id, function string, readUsage func() (int64, time.Duration, error)) agentapi.Consumer {
+	return agentapi.Consumer{
 		ID:       id,
 		Function: function,
-		Read: func(context.Context) (localapi.Reading, error) {
+		Read: func(context.Context) (agentapi.Reading, error) {
 			memoryBytes, cpuTime, err := readUsage()
 			// Reading.Processor is the total CPU time used so far.
-			return localapi.Reading{At: time.Now(), Memory: memoryBytes, Processor: cpuTime}, err
+			return agentapi.Reading{At: time.Now(), Memory: memoryBytes, Processor: cpuTime}, err
 		},
 	}
 }

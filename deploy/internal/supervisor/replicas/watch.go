@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // Watch subscribes to the state changes of all functions and their replicas. The caller must call Unwatch.
-func (f *Fleet) Watch() *localapi.Watcher { return f.publisher.Watch() }
+func (f *Fleet) Watch() *agentapi.Watcher { return f.publisher.Watch() }
 
 // Unwatch ends a watch.
-func (f *Fleet) Unwatch(w *localapi.Watcher) { f.publisher.Unwatch(w) }
+func (f *Fleet) Unwatch(w *agentapi.Watcher) { f.publisher.Unwatch(w) }
 
 // Revision returns the sequence number of the latest published state change.
 func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
@@ -31,7 +31,7 @@ func (f *Fleet) publish(w *workload) {
 	}
 }
 
-// CopyReplicaLog implements localapi.Backend. With options.Follow, it blocks until ctx is done.
+// CopyReplicaLog implements agentapi.Backend. With options.Follow, it blocks until ctx is done.
 //
 // An empty replica selects the active one with the highest index. All processes of one replica name share a
 // log, so following it continues when the function scales to zero and back.
@@ -63,7 +63,7 @@ type noOutputError struct{ replica string }
 
 func (e noOutputError) Error() string { return fmt.Sprintf("%q has printed nothing", e.replica) }
 
-func (noOutputError) Unwrap() error { return localapi.ErrUnknownFunction }
+func (noOutputError) Unwrap() error { return agentapi.ErrUnknownFunction }
 
 // isReplicaName reports whether name is a valid replica name of the function. The name becomes part of a file
 // path.

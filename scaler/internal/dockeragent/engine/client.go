@@ -32,7 +32,7 @@ const (
 	// MaxConcurrentRequests is how many mutating requests a caller should send at once. The engine gets no faster with
 	// more.
 	MaxConcurrentRequests = 16
-	// maxIdleConnections is enough for one measurement of usage (maxReadingsPerRound in package localapi).
+	// maxIdleConnections is enough for one measurement of usage (maxReadingsPerRound in package agentapi).
 	maxIdleConnections    = 32
 	idleConnectionTimeout = 30 * time.Second
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 )
 
 func TestMeasurementsReuseConnectionsOfUnixSocket(t *testing.T) {
@@ -39,7 +39,7 @@ func TestMeasurementsReuseConnectionsOfUnixSocket(t *testing.T) {
 // requests, and returns how many connections that took.
 func connectionsOfTwoMeasurements(t *testing.T, listener net.Listener) int {
 	t.Helper()
-	want := localapi.Reading{At: time.Unix(1e9, 0).UTC(), Memory: 100, Processor: time.Second}
+	want := agentapi.Reading{At: time.Unix(1e9, 0).UTC(), Memory: 100, Processor: time.Second}
 	stats := container.StatsResponse{Read: want.At, MemoryStats: container.MemoryStats{Usage: 100}}
 	stats.CPUStats.CPUUsage.TotalUsage = uint64(time.Second)
 	var requests, connections atomic.Int32

@@ -10,8 +10,8 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -28,11 +28,11 @@ const (
 	maxBackoff = time.Second
 )
 
-// unreachableError gets the status of localapi.ErrStopping, so that scalers retry.
+// unreachableError gets the status of agentapi.ErrStopping, so that scalers retry.
 type unreachableError struct{}
 
 func (unreachableError) Error() string        { return "the Docker engine does not respond" }
-func (unreachableError) Is(target error) bool { return target == localapi.ErrStopping }
+func (unreachableError) Is(target error) bool { return target == agentapi.ErrStopping }
 
 // ErrUnreachable means that the engine does not respond.
 var ErrUnreachable error = unreachableError{}

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -55,7 +55,7 @@ func (e *Client) StreamLogs(
 			return err
 		}
 		if inspected == nil {
-			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
+			return fmt.Errorf("reading the output of %q: %w", name, agentapi.ErrUnknownFunction)
 		}
 		options.Follow = query.Follow && mayWriteMore(inspected)
 		if err := e.CopyLogs(ctx, w, inspected, options); err != nil {

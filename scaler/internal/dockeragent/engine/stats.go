@@ -10,7 +10,7 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 )
 
 // maxStatsBytes limits Docker's stats response for one container.
@@ -34,19 +34,19 @@ type containerStats struct {
 }
 
 // ReadStats returns a container's resource usage. Docker 20.10 takes up to a second to respond.
-func (e *Client) ReadStats(ctx context.Context, id string) (localapi.Reading, error) {
+func (e *Client) ReadStats(ctx context.Context, id string) (agentapi.Reading, error) {
 	response, err := e.API().ContainerStats(ctx, id, client.ContainerStatsOptions{})
 	if err != nil {
-		return localapi.Reading{}, fmt.Errorf("getting stats of container %s: %w", ShortID(id), err)
+		return agentapi.Reading{}, fmt.Errorf("getting stats of container %s: %w", ShortID(id), err)
 	}
 	defer response.Body.Close()
 	var stats containerStats
 	body := io.LimitReader(response.Body, maxStatsBytes)
 	if err := json.NewDecoder(body).Decode(&stats); err != nil {
-		return localapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", ShortID(id), err)
+		return agentapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", ShortID(id), err)
 	}
 	_, _ = io.Copy(io.Discard, body) // the connection is reused only after the end of the body
-	return localapi.Reading{
+	return agentapi.Reading{
 		At:        stats.Read,
 		Memory:    stats.workingSetBytes(),
 		Processor: time.Duration(stats.CPU.Usage.TotalNanoseconds),

@@ -22,12 +22,12 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -55,7 +55,7 @@ type Options struct {
 	JobProblems []string
 }
 
-// Manager runs jobs, and implements localapi.Runs. Each run (one execution of a job) has its own
+// Manager runs jobs, and implements agentapi.Runs. Each run (one execution of a job) has its own
 // container, which the engine (Docker or Podman) restarts on failure.
 //
 // The engine holds all essential state. One goroutine per run inspects the container after each event and
@@ -113,24 +113,24 @@ func (r *Manager) Synced() <-chan struct{} { return r.initialSyncDone }
 // RequestSync makes the Manager read all jobs and runs again, after a change of what its Agent returns.
 func (r *Manager) RequestSync() { r.syncRequested.Send() }
 
-// StartRun implements localapi.Runs.
+// StartRun implements agentapi.Runs.
 func (r *Manager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	refuse := func(sentinel error, format string, args ...any) (wire.LocalRun, error) {
 		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %s", request.Name, sentinel, fmt.Sprintf(format, args...))
 	}
 	var requested job.Run
 	if err := json.Unmarshal(request.Run, &requested); err != nil {
-		return refuse(localapi.ErrInvalid, "%v", err)
+		return refuse(agentapi.ErrInvalid, "%v", err)
 	}
 	id, err := uuid.Parse(request.ID)
 	if err != nil || request.Name != job.RunName(request.Job, id) {
-		return refuse(localapi.ErrInvalid, "a run %q of the job %q has another name", request.ID, request.Job)
+		return refuse(agentapi.ErrInvalid, "a run %q of the job %q has another name", request.ID, request.Job)
 	}
 	project, networks := r.agent.OwnProjectAndNetworks()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.shuttingDown {
-		return wire.LocalRun{}, localapi.ErrStopping
+		return wire.LocalRun{}, agentapi.ErrStopping
 	}
 	if r.engineUnreachable {
 		return wire.LocalRun{}, engine.ErrUnreachable
@@ -141,13 +141,13 @@ func (r *Manager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	t := r.jobTemplates[request.Job]
 	switch {
 	case t == nil:
-		return refuse(localapi.ErrUnknownFunction, "there is no job %q", request.Job)
+		return refuse(agentapi.ErrUnknownFunction, "there is no job %q", request.Job)
 	case r.runs[request.Name] != nil:
 		return r.publishedState.Run(request.Name), nil
 	}
 	spec, err := t.RunSpec(request.Name, request.ID, r.namespace, project, requested, networks)
 	if err != nil {
-		return refuse(localapi.ErrInvalid, "%v", err)
+		return refuse(agentapi.ErrInvalid, "%v", err)
 	}
 	if request.PriorAttempts > 0 {
 		spec.Options.Config.Labels[label.PriorAttempts] = strconv.Itoa(request.PriorAttempts)
@@ -158,7 +158,7 @@ func (r *Manager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	return pending, nil
 }
 
-// DropRun implements localapi.Runs. It stops and deletes a run. epoch is the fencing token of the calling
+// DropRun implements agentapi.Runs. It stops and deletes a run. epoch is the fencing token of the calling
 // scaler.
 func (r *Manager) DropRun(name string, epoch uint64) error {
 	r.mu.Lock()
@@ -173,19 +173,19 @@ func (r *Manager) DropRun(name string, epoch uint64) error {
 	return nil
 }
 
-// WatchRuns implements localapi.Runs.
-func (r *Manager) WatchRuns() *localapi.Watcher { return r.publishedState.Watch() }
+// WatchRuns implements agentapi.Runs.
+func (r *Manager) WatchRuns() *agentapi.Watcher { return r.publishedState.Watch() }
 
-// UnwatchRuns implements localapi.Runs.
-func (r *Manager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
+// UnwatchRuns implements agentapi.Runs.
+func (r *Manager) UnwatchRuns(w *agentapi.Watcher) { r.publishedState.Unwatch(w) }
 
-// CopyRunLog implements localapi.Runs.
+// CopyRunLog implements agentapi.Runs.
 func (r *Manager) CopyRunLog(ctx context.Context, w io.Writer, name string, options logquery.Options) error {
 	r.mu.Lock()
 	tracked := r.runs[name]
 	r.mu.Unlock()
 	if tracked == nil {
-		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
+		return fmt.Errorf("reading the output of %q: %w", name, agentapi.ErrUnknownFunction)
 	}
 	return r.engine.StreamLogs(ctx, w, name, options, func(c *container.InspectResponse) bool {
 		_, recheckDelay := runStateOf(c, nil)

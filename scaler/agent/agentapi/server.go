@@ -1,4 +1,4 @@
-// Package localapi implements the server and the client of the agent API, whose messages are defined in
+// Package agentapi implements the server and the client of the agent API, whose messages are defined in
 // shared/wire/local.go. Over a Unix socket, a scaler uses it to watch, scale and wake functions and to run
 // jobs. wire.LocalScaled is the response to a scale request, and also the body of every error response.
 //
@@ -7,7 +7,7 @@
 // an agent can reject a deposed leader. A revision numbers an agent's events; a request can name one so that
 // it applies only if nothing has changed since. A stack is the set of functions and SlimFaas components that
 // one agent runs.
-package localapi
+package agentapi
 
 import (
 	"bytes"
