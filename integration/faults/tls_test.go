@@ -21,9 +21,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // internalListeners returns the stack's listeners that use TLS from the first byte. NATS routes start with a

@@ -15,9 +15,9 @@ import (
 
 	"github.com/nats-io/nkeys"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // AgentTokenFile is the file name of the token for the API of the agent, the process that starts replicas on

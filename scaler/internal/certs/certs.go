@@ -16,9 +16,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // Names of the Kubernetes Secrets. Each pod mounts only the items that its program needs, and no pod mounts

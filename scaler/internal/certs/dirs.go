@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 const (

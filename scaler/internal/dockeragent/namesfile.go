@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // namesFileName is the file in the state directory that holds a JSON array of names.Entry.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 const (

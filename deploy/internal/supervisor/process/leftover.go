@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // killTimeout is how long to wait for processes to exit after SIGKILL.

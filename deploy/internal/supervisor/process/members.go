@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // membersSuffix ends the name of the file, beside the pid file, that holds a process's memberRecord.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // The kinds of things that have a name in a stack: a local SlimFaas, which several projects can share. A

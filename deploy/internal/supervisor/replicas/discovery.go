@@ -14,7 +14,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // DiscoveryCache holds what was discovered when each function last started: whether it ignores $PORT and

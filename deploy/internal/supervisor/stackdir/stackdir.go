@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	holds "github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 // DiscoveryCacheFile stores the port and health check detected for each function (replicas.DiscoveryCache).

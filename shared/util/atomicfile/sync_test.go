@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
 
 func TestWriteSyncReplacesOnlyAfterSuccess(t *testing.T) {
