@@ -83,7 +83,7 @@ var allowedImporters = map[string][]string{
 		"shared/obs", "edge/internal/telemetry/metrics", "queue/internal/metrics", "scaler/internal/app",
 	},
 	"github.com/prometheus/prometheus":      {"scaler/internal/triggers"},
-	"github.com/robfig/cron":                {"shared/cron"},
+	"github.com/robfig/cron":                {"shared/util/cron"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/internal/cli/validate"},
 	"github.com/spf13/cobra": {
 		"edge/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 )
 
 // Review checks annotations before they are deployed. Its problems include the invalid values that a running function

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 )
 
 // AnnotationSchedules lists a function's scheduled calls. Jobs have an annotation of the same name.

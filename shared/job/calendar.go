@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 )
 
 // Calendar tracks when cron schedules are due. An instant is one point in time that a schedule matches.

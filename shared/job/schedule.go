@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 )
 
 const (

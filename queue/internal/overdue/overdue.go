@@ -17,7 +17,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/cron"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 )
 
 var midnight = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)

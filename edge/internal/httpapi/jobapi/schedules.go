@@ -14,10 +14,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
-	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
