@@ -19,7 +19,7 @@ var purePackages = []string{
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/histogram", "scaler/agent/crashloop", "shared/portview", "shared/printable",
-	"shared/util/cron", "shared/digest", "shared/environment", "shared/internal/spelling", "shared/lazyregexp",
+	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/internal/spelling", "shared/lazyregexp",
 	"shared/typed",
 }
 
@@ -56,7 +56,7 @@ func TestPurePackagesImportOnlyPureCode(t *testing.T) {
 			case dep == "github.com/robfig/cron/v3": // only for its date arithmetic
 				isAllowed = p.relativePath() == "shared/util/cron"
 			case dep == "golang.org/x/text/unicode/rangetable": // only constant tables
-				isAllowed = p.relativePath() == "shared/digest"
+				isAllowed = p.relativePath() == "shared/util/digest"
 			default:
 				isAllowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
 			}

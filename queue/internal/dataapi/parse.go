@@ -13,7 +13,7 @@ import (
 
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
-	"github.com/slimfaas/slimfaas/shared/digest"
+	"github.com/slimfaas/slimfaas/shared/util/digest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/digest"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/digest"
 )
 
 // Registration is a worker's validated request to serve a function.
