@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
-	"github.com/slimfaas/slimfaas/shared/histogram"
 	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

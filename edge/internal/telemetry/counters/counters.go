@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/histogram"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 )
 
 // StatusClass is a class of HTTP status codes.

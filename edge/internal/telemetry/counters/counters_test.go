@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/histogram"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 )
 
 func TestDurationBuckets(t *testing.T) {

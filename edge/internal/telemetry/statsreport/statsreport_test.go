@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
-	"github.com/slimfaas/slimfaas/shared/histogram"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 )
 
 func TestEachSampleHasOnlyNewCalls(t *testing.T) {

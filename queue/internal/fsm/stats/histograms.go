@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/histogram"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/histogram"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/histogram"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
