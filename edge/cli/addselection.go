@@ -3,7 +3,7 @@ package cli
 import (
 	"slices"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // suggestedCommandPattern matches the start of a command in a server's message, up to its verb.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // The grammar of an item of SlimFaas/PathsStartWithVisibility:

@@ -6,8 +6,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // This file handles invalid items of the annotation SlimFaas/PathsStartWithVisibility, whose valid items look

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // durationFieldPattern matches a JSON field that is measured in seconds but has a string value. It cannot

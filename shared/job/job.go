@@ -14,7 +14,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // Limits on configurations and requests.

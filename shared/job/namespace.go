@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // descPattern extracts the name, constant labels and variable labels from the output of

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 var (

@@ -3,7 +3,7 @@ package detect
 import (
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 var hugoBaseURLPattern = lazyregexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // packageJSON holds the fields of a package.json that detection uses. Values have type any, so that one of an

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // procfileEntry is one "name: command" line of a Procfile.

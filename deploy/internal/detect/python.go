@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // hasActivatedPythonEnv reports whether the user has activated a Python environment. Conda's "base"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 var (

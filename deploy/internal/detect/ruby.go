@@ -1,6 +1,6 @@
 package detect
 
-import "github.com/slimfaas/slimfaas/shared/lazyregexp"
+import "github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 
 var sinatraRequirePattern = lazyregexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
 

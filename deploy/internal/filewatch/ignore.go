@@ -7,7 +7,7 @@ import (
 
 	"github.com/git-pkgs/gitignore"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 const (

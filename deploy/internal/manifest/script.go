@@ -6,7 +6,7 @@ import (
 
 	"mvdan.cc/sh/v3/syntax"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // This file finds the scripts that would take options away from their program. Above all, YAML keeps the line break

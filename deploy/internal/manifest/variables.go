@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // defaultValuePattern matches a shell's ${NAME:-default}, which a manifest leaves as it is, and captures the name.

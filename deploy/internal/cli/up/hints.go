@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/detect"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // databaseImage matches the last part of the name of a well-known database's image.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 )
 
 // wrapperNames are shells, build tools and package managers. Bundler is missing because `bundle exec` loads the
