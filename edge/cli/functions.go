@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // commandSet builds the subcommands, which share one way of connecting to an edge (the SlimFaas proxy).

@@ -15,8 +15,8 @@ import (
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // responseDelay is long enough to expose a proxy that sends keepalive pings too often. A gRPC server closes

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // testQueueRestarts restarts all queue nodes under traffic. The engine gives out addresses in the order of the starts,

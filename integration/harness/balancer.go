@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // Balancer is a minimal round-robin TCP load balancer. It forwards each connection to the next target that

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // tryCLI runs a slimfaas command that may fail, and returns all its output and its exit code.

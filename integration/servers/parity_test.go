@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // viaSlimFaas is the name of the endpoint that goes through SlimFaas.

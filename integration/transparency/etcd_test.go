@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // TestEtcdServesDuringRestart has a watch and a lease, whose streams keep the restart waiting for the whole drain

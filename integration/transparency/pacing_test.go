@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

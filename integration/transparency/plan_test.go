@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // planField is the request field in which the client tells the application what to do.

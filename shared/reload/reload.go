@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // Interval is how often Watch polls.

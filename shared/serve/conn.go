@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // conn is a server connection that knows whether a request has started to arrive.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // firstRequestGracePeriod is how long a new connection may take to send its first request. After that, a

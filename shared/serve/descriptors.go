@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // File descriptors belong to the process, so when they run out, idle connections of all its servers are

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // monitorInterval is the minimum time between two scans of a server's connections.

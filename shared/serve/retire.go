@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // Retirement says when a server asks its clients to reconnect. It retires an HTTP/1 connection by sending

@@ -23,9 +23,9 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/reload"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

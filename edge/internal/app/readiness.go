@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // probeNoticeTime is how long a kubelet and kube-proxy may need to act on a failing readiness probe.

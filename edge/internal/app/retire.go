@@ -7,8 +7,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // drainPollInterval is how often a stopping edge checks whether its requests have ended.

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // affinityCookie is the name of the cookie that binds a caller to a replica (a sticky session). Its value is

@@ -26,9 +26,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // defaultTimeout applies to functions that do not set DefaultSync.HttpTimeout.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // minFetchInterval is the minimum interval between requests to the queue, however many callers there are.

@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // checkIdleCPU measures a container whose only function has just scaled to zero. The short default window

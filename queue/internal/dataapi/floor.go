@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

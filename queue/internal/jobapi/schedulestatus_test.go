@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

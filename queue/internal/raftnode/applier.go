@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // maxTrailingEntries limits the trailing entries: those that stay in the log after a snapshot, so that a slow

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // This file has the reactions to a disk's level. The cluster refuses new work and keeps everything else going, because

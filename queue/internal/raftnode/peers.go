@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

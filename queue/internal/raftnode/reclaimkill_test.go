@@ -17,8 +17,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // reclaimProcessEnv makes the test binary run reclaimUntilKilled. Its value is a killPlan in JSON.

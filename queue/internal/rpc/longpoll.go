@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // longPoll calls check until it reports that the async call or job run with the given ID has finished, or

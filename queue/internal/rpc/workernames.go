@@ -8,8 +8,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/logquery"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

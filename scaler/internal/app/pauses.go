@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/election"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // orchestratorCache holds the jobs and runs that the orchestrator's watch has reported. Every scaler keeps

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // NewDown returns the command that stops what `slimfaas up` runs for the working directory.

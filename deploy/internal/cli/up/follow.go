@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // logPollInterval is the pause between checks of a log for new output.

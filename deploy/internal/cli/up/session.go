@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

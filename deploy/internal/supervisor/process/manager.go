@@ -34,7 +34,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // These environment variables form the mark of a child. Descendants inherit them, so they can be traced even

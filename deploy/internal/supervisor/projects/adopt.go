@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (

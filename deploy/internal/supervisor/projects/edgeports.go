@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // A function without an HTTP port in SlimFaas/Listen gets an automatic one from this range, which lies below the

@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // findUndeclaredSubscriptions returns the stream subscriptions that are stored under the functions' names, and that

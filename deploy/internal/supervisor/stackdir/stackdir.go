@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	holds "github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // DiscoveryCacheFile stores the port and health check detected for each function (replicas.DiscoveryCache).

@@ -5,8 +5,8 @@ import (
 	"io"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // allowanceBytes is how much unread data a connection may have while the intake is full. Streams that flow stay below

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // finalRequest is sent after everything else. Its response shows that all earlier responses have arrived.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // TicksPerTimeout is the number of Pacer ticks, and so of an idle leader's heartbeats, in an election
