@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	check "github.com/slimfaas/slimfaas/deploy/internal/cli/validate"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // validateCommand returns the command that checks files before they are deployed.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // maxPrintedPerKind limits the problems of one kind that are printed, so that a fault of many functions does

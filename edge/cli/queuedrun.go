@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // queuedRunReportDelay is longer than a usual cold start of a job's dependencies.

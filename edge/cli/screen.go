@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // style holds the ANSI SGR (select graphic rendition) parameters for a line. The empty style is plain text.

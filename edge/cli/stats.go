@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // configureStatsCommand sets the flags and the run function of c. The command fetches the route with the same

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // maxProblems limits the problems, and separately the warnings, that are listed for one function. Further

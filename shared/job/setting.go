@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // SettingName is the environment variable that defines jobs in SlimFaas for .NET. Its problems are reported as those

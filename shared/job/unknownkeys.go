@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // annotationKeys are the annotations of a job. keysReadElsewhere are read by other packages and cause no

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // A container belongs to its engine, so it outlives the `docker run` that started it. This file stops it.

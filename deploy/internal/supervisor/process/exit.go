@@ -3,7 +3,7 @@ package process
 import (
 	"fmt"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/probe"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 // defaultHealthInterval is the engine's default interval between health checks.

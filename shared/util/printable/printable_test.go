@@ -5,7 +5,7 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
 func TestStringRemovesControlSequences(t *testing.T) {
