@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // StartServer serves handler until the test ends, and returns its URL. It also works in a simulated test.

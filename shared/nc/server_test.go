@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // fakeServer implements the part of the NATS protocol that this package uses. The real embedded server is in

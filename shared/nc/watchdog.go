@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/internal/hostdial"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // A ping's response is awaited for 2.5 s. The wait has steps, so that a pause of this process uses up only one.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // serveTCP calls handle for each connection, closes the connection afterwards, and returns the port.

@@ -19,8 +19,8 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )

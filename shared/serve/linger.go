@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // Limits on lingering connections.

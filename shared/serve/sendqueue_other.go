@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // limitUnsentBytes does nothing outside Linux.

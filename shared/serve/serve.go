@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // Default limits and timeouts.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // listenSimulated is Listen on the in-memory network of a test.

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // WorkerSettings holds the settings for workers, which are processes that connect to an edge by WebSocket to receive

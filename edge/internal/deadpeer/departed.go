@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // Departed applies socket.SilenceTimeout to the connections of replicas that are no longer in service. It does not

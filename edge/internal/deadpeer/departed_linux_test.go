@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

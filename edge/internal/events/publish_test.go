@@ -20,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 func TestGRPCReaderHasOnlyExplicitIdleTimeout(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/secret"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )

@@ -17,9 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {

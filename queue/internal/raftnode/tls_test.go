@@ -12,9 +12,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // issueCert writes a certificate for the given DNS names into a new directory that trusts only ca. It returns

@@ -35,10 +35,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

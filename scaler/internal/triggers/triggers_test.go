@@ -17,9 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // lookupTimeout bounds a lookup that has outlasted its dial.

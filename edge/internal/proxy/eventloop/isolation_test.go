@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // bodyHabit is what a server does with a request body.

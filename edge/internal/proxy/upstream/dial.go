@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // maxPrefetchedBodyBytes is how much of a request body a server takes from its socket whether or not the handler

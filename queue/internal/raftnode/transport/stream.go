@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
 // IOTimeout bounds one RPC between nodes, and an incoming TLS handshake.
