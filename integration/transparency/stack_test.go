@@ -92,7 +92,7 @@ func (fx *fixture) program(t *testing.T, name string) string {
 		return filepath.Join(cmp.Or(basePrograms, cluster.Bin()), name)
 	}
 	path := filepath.Join(fx.dir, name)
-	flags := fmt.Sprint("-ldflags=-s -w -X github.com/slimfaas/slimfaas/shared/timescale.divisorText=", timerDivisor)
+	flags := fmt.Sprint("-ldflags=-s -w -X github.com/slimfaas/slimfaas/shared/util/timescale.divisorText=", timerDivisor)
 	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", flags, "-o", path, "../../"+name)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {

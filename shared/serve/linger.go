@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // Limits on lingering connections.

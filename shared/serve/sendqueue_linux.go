@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // maxUnsentBytes limits the bytes that wait in an HTTP/2 socket for the client's window; bytes in flight do not count.

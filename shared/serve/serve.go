@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
-	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // Default limits and timeouts.

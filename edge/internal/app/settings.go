@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // settingsPrefix is the prefix of the edge's environment variables, for use in error messages.

@@ -27,8 +27,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
-	"github.com/slimfaas/slimfaas/shared/timescale"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // defaultTimeout applies to functions that do not set DefaultSync.HttpTimeout.

@@ -21,7 +21,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 const (

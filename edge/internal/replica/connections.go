@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

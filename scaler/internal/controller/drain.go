@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/timescale"
 )
 
 // advanceDrain starts, advances or cancels a drain: the wait for open calls to end on the victims, the

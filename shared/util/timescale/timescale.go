@@ -10,7 +10,7 @@ import (
 // minScaled is the shortest result of scaling. A shorter timer would fire by accident on a busy machine.
 const minScaled = 5 * time.Second
 
-// divisorText is set by the linker: -X github.com/slimfaas/slimfaas/shared/timescale.divisorText=5.
+// divisorText is set by the linker: -X github.com/slimfaas/slimfaas/shared/util/timescale.divisorText=5.
 var divisorText string
 
 // divisor is 0 unless divisorText is a number.
