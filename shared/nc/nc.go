@@ -24,7 +24,7 @@ import (
 	"github.com/nats-io/nkeys"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/shared/internal/hostdial"
+	"github.com/slimfaas/slimfaas/shared/util/hostdial"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
