@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/internal/memnet"
+	"github.com/slimfaas/slimfaas/shared/util/memnet"
 )
 
 // The range of ports for tests. It lies below the ephemeral range, where an outgoing connection could take a

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/internal/memnet"
+	"github.com/slimfaas/slimfaas/shared/util/memnet"
 )
 
 // simulatedTestEnv names the test that a process runs in virtual time.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/slimfaas/slimfaas/shared/internal/memnet"
+	"github.com/slimfaas/slimfaas/shared/util/memnet"
 )
 
 // IsSimulated reports whether a test has given Listen and Dialer an in-memory network; see testkit.Simulate.
