@@ -19,7 +19,7 @@ var purePackages = []string{
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/util/histogram", "scaler/agent/crashloop", "shared/portview", "shared/util/printable",
-	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/internal/spelling", "shared/util/lazyregexp",
+	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/util/spelling", "shared/util/lazyregexp",
 	"shared/typed",
 }
 

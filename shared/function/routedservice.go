@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/internal/spelling"
+	"github.com/slimfaas/slimfaas/shared/util/spelling"
 )
 
 // ServicePort is a TCP port of a Kubernetes Service that has SlimFaas/TargetFunction.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/internal/spelling"
 	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/spelling"
 )
 
 const (

@@ -3,7 +3,7 @@ package typed
 import (
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/internal/spelling"
+	"github.com/slimfaas/slimfaas/shared/util/spelling"
 )
 
 // ClosestMatch returns the candidate with the smallest case-insensitive edit distance from name, which a user
