@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Connect is a callback that locates the edge and returns a client for it. It is called after the command
@@ -155,7 +155,7 @@ func JSONFlag(c *cobra.Command) *bool {
 
 // durationFlag adds a flag to c that accepts the same durations as annotations do, such as 1d.
 func durationFlag(c *cobra.Command, name string, value time.Duration, usage string) *time.Duration {
-	c.Flags().Var((*typed.DurationFlag)(&value), name, usage)
+	c.Flags().Var((*userinput.DurationFlag)(&value), name, usage)
 	return &value
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -32,7 +32,7 @@ type drainFlags struct {
 
 func addDrainFlags(c *cobra.Command) *drainFlags {
 	flags := &drainFlags{}
-	c.Flags().Var((*typed.DurationFlag)(&flags.timeout), "timeout",
+	c.Flags().Var((*userinput.DurationFlag)(&flags.timeout), "timeout",
 		"how long running calls and open connections may delay the stop of a replica (default: the scaler's drain timeouts)")
 	c.Flags().BoolVar(&flags.force, "force", false, "stop the replicas without waiting for running calls")
 	return flags

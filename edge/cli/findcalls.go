@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // callList is a response of GET /async-calls.
@@ -60,7 +60,7 @@ func (e *Edge) listCalls(ctx context.Context, c *cobra.Command, query url.Values
 		return e.UnknownFunctionError(ctx, function)
 	case list.retention > 0:
 		defer fmt.Fprintf(c.ErrOrStderr(), "Succeeded and cancelled calls stay for %s, or as long as their stored "+
-			"response. Stream deliveries are not listed.\n", typed.FormatDuration(list.retention))
+			"response. Stream deliveries are not listed.\n", userinput.FormatDuration(list.retention))
 		return printCalls(c, list.text, callListHeader("FINISHED"), limit, "No async call has finished recently.")
 	case len(list.calls) == 0:
 		defer e.printDeadLettersHint(ctx, c, function)

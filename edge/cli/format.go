@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // formatLabeledCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
@@ -34,9 +34,9 @@ func formatDuration(d time.Duration) string {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%dd", d/(24*time.Hour))
 	case d >= time.Hour:
-		return typed.FormatDuration(d.Round(time.Minute))
+		return userinput.FormatDuration(d.Round(time.Minute))
 	case d >= time.Second:
-		return typed.FormatDuration(d.Round(time.Second))
+		return userinput.FormatDuration(d.Round(time.Second))
 	default:
 		return d.Round(time.Millisecond).String()
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // ErrUnknownName is wrapped by the errors for a function or job that does not exist.
@@ -74,9 +74,9 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 // didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
 	inNamespaces := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !strings.HasPrefix(n, name+".") })
-	// Package typed has helpers for text that a user typed, such as a misspelled name.
+	// Package userinput has helpers for text that a user typed, such as a misspelled name.
 	suggestion := cmp.Or(strings.Join(inNamespaces, " or "), findReplicaOwner(name, names),
-		typed.ClosestMatch(name, names))
+		userinput.ClosestMatch(name, names))
 	if suggestion == "" || suggestion == name {
 		return ""
 	}

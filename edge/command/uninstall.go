@@ -19,8 +19,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -44,7 +44,7 @@ func preUninstall(ctx context.Context, args []string, terminal program.Terminal)
 	flags.SetOutput(terminal.Err)
 	flags.Usage = func() { fmt.Fprint(terminal.Out, preUninstallUsage) }
 	timeout := cli.DefaultWakeAllTimeout
-	flags.Var((*typed.DurationFlag)(&timeout), "timeout", "")
+	flags.Var((*userinput.DurationFlag)(&timeout), "timeout", "")
 	openRestricted := flags.Bool("open-restricted-services", false, "")
 	err := flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {

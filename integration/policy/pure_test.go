@@ -20,7 +20,7 @@ var purePackages = []string{
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/util/histogram", "scaler/agent/crashloop", "shared/portview", "shared/util/printable",
 	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/util/spelling", "shared/util/lazyregexp",
-	"shared/typed",
+	"shared/util/userinput",
 }
 
 // impureImports are the standard packages that a pure package must not import.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Annotations of a function. Names are case-sensitive. Unless noted, an annotation's meaning is documented at
@@ -103,7 +103,7 @@ var (
 
 // IsFunction reports whether the annotations declare a function at all.
 func IsFunction(annotations map[string]string) bool {
-	isFunction, _ := typed.Bool(annotations[AnnotationFunction])
+	isFunction, _ := userinput.Bool(annotations[AnnotationFunction])
 	return isFunction
 }
 
@@ -111,7 +111,7 @@ func IsFunction(annotations map[string]string) bool {
 // to: SlimFaas/Function has an invalid value, or the wrong case or separator. Otherwise it returns "".
 func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 	if text, present := annotations[AnnotationFunction]; present {
-		if _, valid := typed.Bool(text); valid {
+		if _, valid := userinput.Bool(text); valid {
 			return ""
 		}
 		return fmt.Sprintf(`%s=%q must be "true" or "false"`, AnnotationFunction, truncate(text))
@@ -228,7 +228,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.MaxBodySize = reader.readSize(AnnotationMaxBodySize)
 	spec.SessionAffinity = reader.readSessionAffinity()
 	spec.StreamIdleTimeout = reader.readDuration(AnnotationStreamIdle)
-	if d, ok := typed.Duration(reader.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
+	if d, ok := userinput.Duration(reader.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
 		spec.CallerIdleTimeout = NoTimeout
 	} else {
 		spec.CallerIdleTimeout = reader.readDuration(AnnotationCallerIdle)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // annotationSet reads individual annotations and reports invalid ones. A blank value counts as absent.
@@ -17,7 +17,7 @@ type annotationSet struct {
 
 // text returns the trimmed value of an annotation, and false if it is absent or blank.
 func (a annotationSet) text(key string) (string, bool) {
-	value := typed.Unquote(strings.ToValidUTF8(a.values[key], "\uFFFD"))
+	value := userinput.Unquote(strings.ToValidUTF8(a.values[key], "\uFFFD"))
 	return value, value != ""
 }
 
@@ -43,7 +43,7 @@ func (a annotationSet) boolean(key string, defaultValue bool) bool {
 	if !ok {
 		return defaultValue
 	}
-	value, ok := typed.Bool(text)
+	value, ok := userinput.Bool(text)
 	if !ok {
 		a.diag.addProblem(key, text, "true or false")
 		return defaultValue
@@ -85,7 +85,7 @@ func enumIndex(text string, words ...string) int {
 // truncated.
 func (a annotationSet) listItems(key string) ([]string, bool) {
 	text, _ := a.text(key)
-	items := typed.SplitList(text, semicolonCheckByAnnotation[key])
+	items := userinput.SplitList(text, semicolonCheckByAnnotation[key])
 	if len(items) > maxItems {
 		a.diag.addProblem(key, text, "at most %d items", maxItems)
 		return items[:maxItems], false
@@ -164,7 +164,7 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	if !found {
 		return
 	}
-	if suggestion := typed.ClosestMatch(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
+	if suggestion := userinput.ClosestMatch(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
 		a.diag.addWarning(
 			"%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
 			AnnotationSubscribeEvents, truncate(subscription), prefix, suggestion, truncate(strings.TrimSpace(rest)))
@@ -228,7 +228,7 @@ func (a annotationSet) readRequireKey() (required bool, keyHolders []string) {
 	if len(keyHolders) != 1 {
 		return len(keyHolders) > 0, keyHolders
 	}
-	switch value, ok := typed.Bool(keyHolders[0]); {
+	switch value, ok := userinput.Bool(keyHolders[0]); {
 	case !ok:
 	case value:
 		return true, nil
@@ -412,7 +412,7 @@ func (a annotationSet) readSize(key string) int64 {
 	if !ok {
 		return 0
 	}
-	size, ok := typed.Size(text)
+	size, ok := userinput.Size(text)
 	if !ok || size == 0 {
 		a.diag.addProblem(key, text, "a size above 0 in bytes, such as 500000, 64Mi or 2Gi")
 	}
@@ -426,7 +426,7 @@ func (a annotationSet) readDuration(key string) time.Duration {
 	if !ok {
 		return 0
 	}
-	d, ok := typed.Duration(text, time.Second)
+	d, ok := userinput.Duration(text, time.Second)
 	if !ok || d < time.Second {
 		a.diag.addProblem(key, text, "a duration of at least 1s, such as 90s, 10m or 1h30m")
 		return 0

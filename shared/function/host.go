@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // NormalizeHost normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
@@ -21,7 +21,7 @@ func NormalizeHost(host string) string {
 // ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Both list host names of the edge (the
 // SlimFaas proxy) itself, as opposed to names that belong to a function. Wildcards are not valid there.
 func ParseOwnHost(text string) (host string, ok bool) {
-	host, ok = typed.Host(text)
+	host, ok = userinput.Host(text)
 	return host, ok && !strings.HasPrefix(host, "*")
 }
 
@@ -42,11 +42,11 @@ func (h HostPath) String() string {
 // parseHostPath parses an entry of SlimFaas/Host. The path is empty if the entry claims the whole host. A path is
 // valid only after a bare host name, so that a pasted URL with a scheme or a port claims nothing.
 func parseHostPath(item string) (HostPath, bool) {
-	if host, ok := typed.Host(item); ok {
+	if host, ok := userinput.Host(item); ok {
 		return HostPath{Host: host}, true
 	}
-	hostText, path, _ := strings.Cut(typed.Unquote(item), "/")
-	host, ok := typed.Host(hostText)
+	hostText, path, _ := strings.Cut(userinput.Unquote(item), "/")
+	host, ok := userinput.Host(hostText)
 	ok = ok && !strings.Contains(hostText, ":")
 	// A path that is a pattern, or that servers read in different ways, must not claim more than it seems to.
 	path = strings.TrimSuffix(path, "/")

@@ -3,7 +3,7 @@ package function
 import (
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // HostEntries returns all entries of SlimFaas/Host: Hosts, with an empty path, followed by HostPaths.
@@ -31,7 +31,7 @@ func (s *Specification) PrimaryHost() string {
 func (s *Specification) SetAddedHost(host string, annotations map[string]string) {
 	if host != "" {
 		s.AddedHost = host
-		s.HasOwnHost = len(typed.SplitList(annotations[AnnotationHost], nil)) > 1
+		s.HasOwnHost = len(userinput.SplitList(annotations[AnnotationHost], nil)) > 1
 	}
 }
 

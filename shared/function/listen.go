@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Annotations that give a function ports of its own on the edges.
@@ -228,7 +228,7 @@ func (a annotationSet) readTCPSwitch(key string, spec *Specification, enableIfIn
 	items := a.stringList(key)
 	for _, item := range items {
 		port, isPort := spec.findTCPPort(item)
-		enabled, isBool := typed.Bool(item)
+		enabled, isBool := userinput.Bool(item)
 		switch {
 		case isPort:
 			ports = append(ports, port)

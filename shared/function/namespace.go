@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // AnnotationPreview declares a Kubernetes Namespace a preview, if it is "true".
@@ -50,7 +50,7 @@ func ParseNamespace(annotations map[string]string) Namespace {
 		if IsUnknownKey(key) {
 			advice = "it is no annotation of SlimFaas"
 			name, _ := cutKeyPrefix(key)
-			if nearest := typed.ClosestMatch(annotationPrefix+foldKey(name), known); nearest != "" {
+			if nearest := userinput.ClosestMatch(annotationPrefix+foldKey(name), known); nearest != "" {
 				advice = "did you mean " + nearest + "?"
 			}
 		}
@@ -95,7 +95,7 @@ func (a annotationSet) readDefaults() map[string]string {
 func (a annotationSet) readHostTemplates() []string {
 	var templates []string
 	for _, item := range a.stringList(AnnotationHost) {
-		example, ok := typed.Host(expandPlaceholders(item, "a", "b"))
+		example, ok := userinput.Host(expandPlaceholders(item, "a", "b"))
 		if !ok || IsReservedHost(example) || strings.ContainsAny(item, ":/") {
 			a.diag.addProblem(AnnotationHost, item, "a host name without a scheme, port or path, which may contain {name} "+
 				"and {namespace}, as in {name}-{namespace}.preview.example.com")

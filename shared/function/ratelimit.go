@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // RateLimit is a number of attempts per period, such as "100/1m" or "5/s". The empty value means no limit, and an
@@ -34,7 +34,7 @@ func (r RateLimit) Interval() (interval time.Duration, isValid bool) {
 	if !strings.ContainsFunc(periodText, unicode.IsDigit) {
 		periodText = "1" + periodText
 	}
-	period, ok := typed.Duration(periodText, 0)
+	period, ok := userinput.Duration(periodText, 0)
 	if !ok || period <= 0 || period > maxRateLimitPeriod {
 		return 0, false
 	}

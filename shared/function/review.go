@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Review checks annotations before they are deployed. Its problems include the invalid values that a running function
@@ -26,7 +26,7 @@ func Review(name string, annotations map[string]string) (Problems, []string) {
 	if spec.isKeptAwakeByScheduledCalls() {
 		diag.addAdvice("%s calls the function again within its idle timeout of %s, so it never sleeps; lower %s, call it "+
 			`less often, or set %s: "1"`, AnnotationSchedules,
-			typed.FormatDuration(time.Duration(spec.TimeoutSecondBeforeSetReplicasMin)*time.Second),
+			userinput.FormatDuration(time.Duration(spec.TimeoutSecondBeforeSetReplicasMin)*time.Second),
 			a.idleTimeoutKey(), AnnotationReplicasMin)
 	}
 	return slices.Concat(diag.allProblems(), diag.tolerated), slices.Concat(diag.warnings, diag.advice)

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // The grammar of an item of SlimFaas/PathsStartWithVisibility:
@@ -94,7 +94,7 @@ func parseRule(item string) parsedRule {
 	var ok bool
 	r.path, r.visibility, ok = cutVisibilityPrefix(item)
 	if !ok {
-		keywordIndex, rest := typed.CutKeyword(item, "Public", "Private")
+		keywordIndex, rest := userinput.CutKeyword(item, "Public", "Private")
 		name, after, found := strings.Cut(rest, ":")
 		if (!found || strings.Contains(name, "/")) && !strings.ContainsAny(rest, forbiddenInPath) {
 			name, after, found = strings.Cut(rest, "=")
@@ -102,7 +102,7 @@ func parseRule(item string) parsedRule {
 		switch {
 		case keywordIndex >= 0:
 			r.path, r.visibility = rest, Visibility(keywordIndex)
-		case typed.EnumIndex(strings.Trim(rest, ":="), "Public", "Private") >= 0:
+		case userinput.EnumIndex(strings.Trim(rest, ":="), "Public", "Private") >= 0:
 			r.path = ""
 			r.visibility = Private
 		case found && name != "" && !strings.Contains(name, "/"):
@@ -115,7 +115,7 @@ func parseRule(item string) parsedRule {
 			r.noKeyword = true
 		}
 	}
-	r.path = typed.Unquote(r.path)
+	r.path = userinput.Unquote(r.path)
 	if r.problem == "" {
 		r.problem = describePathProblem(trimWildcard(r.path))
 	}
@@ -205,5 +205,5 @@ func trimMisspelledKeyword(path string) string {
 // resemblesPrivate reports whether word is "private" or a likely misspelling of it. "privacy" is a word of
 // its own.
 func resemblesPrivate(word string) bool {
-	return len(word) <= 2*len("private") && typed.ClosestMatch(word, []string{"private", "privacy"}) == "private"
+	return len(word) <= 2*len("private") && userinput.ClosestMatch(word, []string{"private", "privacy"}) == "private"
 }

@@ -6,8 +6,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // This file handles invalid items of the annotation SlimFaas/PathsStartWithVisibility, whose valid items look
@@ -119,7 +119,7 @@ func (r parsedRule) privatePrefixes() (prefixes []string, isCertain bool) {
 func (r parsedRule) repairedPaths() []string {
 	var paths []string
 	for i, c := range r.rawItem {
-		repaired := parseRule(typed.Unquote(r.rawItem[:i] + r.rawItem[i+utf8.RuneLen(c):]))
+		repaired := parseRule(userinput.Unquote(r.rawItem[:i] + r.rawItem[i+utf8.RuneLen(c):]))
 		if repaired.problem == "" && repaired.visibility == Private && !strings.Contains(repaired.path, "..") {
 			paths = append(paths, trimWildcard(repaired.path))
 		}

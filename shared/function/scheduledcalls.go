@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // AnnotationSchedules lists a function's scheduled calls. Jobs have an annotation of the same name.
@@ -128,7 +128,7 @@ func newScheduleEntry(path string, value any) section {
 		}
 		// Without the field, the call would be made at another time or with another meaning than intended.
 		expected := "only " + strings.Join(scheduledCallFields, ", ") + " (a scheduled call has no headers or body)"
-		if suggestion := typed.ClosestMatch(name, scheduledCallFields); suggestion != "" {
+		if suggestion := userinput.ClosestMatch(name, scheduledCallFields); suggestion != "" {
 			expected = "the name " + suggestion
 		}
 		entry.diag.addProblem(path+"."+truncate(name), "…", "%s", expected)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxItems is the maximum length of any list in an annotation.
@@ -88,7 +88,7 @@ func (s section) warnUnknownFields() {
 		if s.knownFields[name] {
 			continue
 		}
-		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
+		if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
 			s.diag.addWarning("unknown field %s.%s is ignored; did you mean %s?", s.path, truncate(name), suggestion)
 		} else {
 			s.diag.addWarning("unknown field %s.%s is ignored", s.path, truncate(name))
@@ -190,7 +190,7 @@ var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds":
 // parse parses an integer, or a duration if b has a time unit, and reports whether it is valid and within b.
 func (b bounds) parse(text string) (int, bool) {
 	if unit := timeUnits[b.unit]; unit != 0 {
-		n, ok := typed.ParseDurationInUnits(text, unit)
+		n, ok := userinput.ParseDurationInUnits(text, unit)
 		return n, ok && b.contains(n)
 	}
 	n, err := strconv.ParseInt(text, 10, 32)
@@ -217,10 +217,10 @@ func parseIntValue(value any, b bounds) (int, bool) {
 // number.
 func parseDurationValue(value any) (time.Duration, bool) {
 	text, ok := value.(string)
-	if !ok || typed.Unquote(text) == "0" {
+	if !ok || userinput.Unquote(text) == "0" {
 		return 0, false
 	}
-	return typed.Duration(text, 0)
+	return userinput.Duration(text, 0)
 }
 
 // whole returns the whole number (integer) in the named field, or defaultValue if it is absent.

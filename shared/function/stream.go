@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Annotations that subscribe a function to streams, which are durable events.
@@ -138,7 +138,7 @@ func (a annotationSet) hasMisspelledStreamKey() bool {
 		if !isOurs || slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key) {
 			continue
 		}
-		switch typed.ClosestMatch(key, functionKeys) {
+		switch userinput.ClosestMatch(key, functionKeys) {
 		case AnnotationSubscribeStream, AnnotationStreamMaxAge, AnnotationStreamMaxLength:
 			return true
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/spelling"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -256,5 +256,5 @@ func (d *diagnostics) warnAboutIgnoredKey(key string) {
 func suggestKey(unknownKey string) string {
 	name, _ := cutKeyPrefix(unknownKey)
 	accessKey, _ := closestAccessKey(unknownKey)
-	return cmp.Or(typed.ClosestMatch(annotationPrefix+foldKey(name), functionKeys), accessKey)
+	return cmp.Or(userinput.ClosestMatch(annotationPrefix+foldKey(name), functionKeys), accessKey)
 }

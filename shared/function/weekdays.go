@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const daysPerWeek = 7
@@ -19,7 +19,7 @@ func readDays(rules section) []string {
 	case nil:
 		return nil
 	case string:
-		items = typed.SplitList(value, nil)
+		items = userinput.SplitList(value, nil)
 	case []any:
 		for _, item := range value {
 			text, _ := item.(string) // "" is rejected below
@@ -60,7 +60,7 @@ func expandDayRanges(items []string) (days []string) {
 
 func parseWeekday(text string) (time.Weekday, bool) {
 	for day := range time.Weekday(daysPerWeek) {
-		if typed.EnumIndex(text, shortDayName(day), day.String()) >= 0 {
+		if userinput.EnumIndex(text, shortDayName(day), day.String()) >= 0 {
 			return day, true
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Annotations that define a job on a Kubernetes CronJob, a container or an entry of the local manifest. Names
@@ -28,7 +28,7 @@ const (
 
 // IsJob reports whether the annotations declare a job.
 func IsJob(annotations map[string]string) bool {
-	isJob, _ := typed.Bool(annotations[AnnotationJob])
+	isJob, _ := userinput.Bool(annotations[AnnotationJob])
 	return isJob
 }
 
@@ -38,8 +38,8 @@ func IsJob(annotations map[string]string) bool {
 func (c Configuration) WithAnnotations(annotations map[string]string) (Configuration, []error) {
 	var errs []error
 	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
-	c.ImagesWhitelist = typed.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil /* isSingleItem */)
-	c.DependsOn = typed.SplitList(annotations[AnnotationDependsOn], nil /* isSingleItem */)
+	c.ImagesWhitelist = userinput.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil /* isSingleItem */)
+	c.DependsOn = userinput.SplitList(annotations[AnnotationDependsOn], nil /* isSingleItem */)
 	c.Visibility = Visibility(strings.TrimSpace(annotations[AnnotationVisibility]))
 	c.JobCallbackFunction = strings.TrimSpace(annotations[AnnotationCallbackFunction])
 	if text, ok := annotations[AnnotationNumberParallelJob]; ok {
@@ -57,7 +57,7 @@ func (c Configuration) WithAnnotations(annotations map[string]string) (Configura
 		}
 	}
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
-		n, valid := typed.ParseDurationInUnits(text, time.Second)
+		n, valid := userinput.ParseDurationInUnits(text, time.Second)
 		if !valid || checkDeadline(n) != nil {
 			errs = append(errs, invalidField(AnnotationActiveDeadline, text, validDeadlineFormat, MaxActiveDeadlineSeconds))
 		} else {

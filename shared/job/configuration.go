@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Visibility determines who may start a job.
@@ -123,7 +123,7 @@ func (c Configuration) Complete() (Configuration, []error) {
 	report := func(err error) { errs = append(errs, err) }
 	c.DependsOn = trimNames(c.DependsOn)
 	c.ImagesWhitelist = trimNames(c.ImagesWhitelist)
-	switch typed.EnumIndex(string(c.Visibility), string(Public), string(Private), "") {
+	switch userinput.EnumIndex(string(c.Visibility), string(Public), string(Private), "") {
 	case 0:
 		c.Visibility = Public
 	case 1, 2: // Private or empty

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // durationFieldPattern matches a JSON field that is measured in seconds but has a string value. It cannot
@@ -18,7 +18,7 @@ var durationFieldPattern = lazyregexp.MustCompile(
 func durationsToSeconds(text string) string {
 	return durationFieldPattern.ReplaceAllStringFunc(text, func(field string) string {
 		parts := durationFieldPattern.FindStringSubmatch(field)
-		seconds, ok := typed.ParseDurationInUnits(parts[2], time.Second)
+		seconds, ok := userinput.ParseDurationInUnits(parts[2], time.Second)
 		if !ok {
 			return field
 		}

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // annotationKeys are the annotations of a job. keysReadElsewhere are read by other packages and cause no
@@ -45,7 +45,7 @@ func Warnings(annotations map[string]string) []string {
 // keyDescription says what name was expected to be, as in "annotation of a job".
 func unknownKeyWarning(name, keyDescription string, known []string) string {
 	text := fmt.Sprintf("%s is not a known %s and is ignored", printable.Escape(truncate(name)), keyDescription)
-	if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
+	if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
 		text += "; did you mean " + suggestion + "?"
 	}
 	return text
@@ -63,7 +63,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 		if slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
 			continue
 		}
-		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
+		if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
 			return fmt.Errorf("%s: unknown field; did you mean %s?", printable.Escape(truncate(name)), suggestion)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -50,7 +50,7 @@ func ParseSince(text string, now time.Time) (time.Time, error) {
 		return time.Time{}, nil
 	}
 	since, err := time.Parse(time.RFC3339, text)
-	if age, ok := typed.Duration(text, 0); ok && age >= 0 {
+	if age, ok := userinput.Duration(text, 0); ok && age >= 0 {
 		since, err = now.Add(-age), nil
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // lookupAlias returns the value of alias, which is a setting's name in SlimFaas for .NET (this product's
@@ -87,7 +87,7 @@ func (e environment) warningsForUnusedVariables(
 		case slices.Contains(knownNames, name) || usedAliases[key] || usedAliases[trimListIndex(key)]:
 		case prefix != "" && strings.HasPrefix(name, prefix) && !isServiceLink(name):
 			warning := fmt.Sprintf("%s is not a setting of this program", name)
-			if closestName := typed.ClosestMatch(name, knownNames); closestName != "" {
+			if closestName := userinput.ClosestMatch(name, knownNames); closestName != "" {
 				warning += fmt.Sprintf("; did you mean %s?", closestName)
 			}
 			warnings = append(warnings, warning)

@@ -10,17 +10,17 @@ import (
 	"time"
 
 	"github.com/caarlos0/env/v11"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // normalizeValue removes quotes and white space around a value, and makes a list comma-separated. In a list
 // of networks, it converts a single address such as 10.0.0.5 to 10.0.0.5/32.
 func normalizeValue(t reflect.Type, value string) string {
 	if !isList(t) {
-		return typed.Unquote(value)
+		return userinput.Unquote(value)
 	}
 	// The nil means that no item may contain a semicolon, so every semicolon separates items.
-	items := typed.SplitList(value, nil)
+	items := userinput.SplitList(value, nil)
 	if t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[netip.Prefix]() {
 		for i, item := range items {
 			if address, err := netip.ParseAddr(item); err == nil {
@@ -43,11 +43,11 @@ var byteSizeWords = []string{"BYTES", "BODY"}
 func (f field) parsers() map[reflect.Type]env.ParserFunc {
 	parsers := map[reflect.Type]env.ParserFunc{
 		reflect.TypeFor[bool](): func(text string) (any, error) {
-			value, ok := typed.Bool(text)
+			value, ok := userinput.Bool(text)
 			return value, errorUnless(ok, "yes, no, on and off are also accepted")
 		},
 		reflect.TypeFor[time.Duration](): func(text string) (any, error) {
-			value, ok := typed.Duration(text, f.implicitUnit())
+			value, ok := userinput.Duration(text, f.implicitUnit())
 			return value, errorUnless(ok, "a number with a unit, such as 500ms, 30s or 1h30m")
 		},
 	}
@@ -57,7 +57,7 @@ func (f field) parsers() map[reflect.Type]env.ParserFunc {
 	for _, intType := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[int64](), reflect.TypeFor[uint64]()} {
 		if isByteSize {
 			parsers[intType] = func(text string) (any, error) {
-				size, ok := typed.Size(text)
+				size, ok := userinput.Size(text)
 				return reflect.ValueOf(size).Convert(intType).Interface(), errorUnless(ok,
 					"a number of bytes, such as 1048576 or 1Mi")
 			}
@@ -98,7 +98,7 @@ func (f field) bounds() (minValue, maxValue int64, hasBounds bool) {
 // clampToBounds limits a number to the field's bounds. It returns any other text unchanged.
 func (f field) clampToBounds(value string) string {
 	minValue, maxValue, hasBounds := f.bounds()
-	n, ok := typed.Size(value)
+	n, ok := userinput.Size(value)
 	if !hasBounds || !ok || (n >= minValue && n <= maxValue) {
 		return value
 	}

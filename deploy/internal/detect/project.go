@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -49,7 +49,7 @@ func (pr project) readFile(name string) string {
 	if err != nil {
 		return ""
 	}
-	return strings.ToValidUTF8(typed.NormalizeFile(string(content)), "\ufffd")
+	return strings.ToValidUTF8(userinput.NormalizeFile(string(content)), "\ufffd")
 }
 
 // listFiles returns the sorted names of the non-hidden files in dir that end with suffix.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxExpandedBytes limits how much text the ${NAME} references of one env file may insert. Without a limit, thirty
@@ -61,7 +61,7 @@ func parseEnvFile(content string, overrides, defaults Variables) (Variables, []i
 	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
 	var invalidLines []invalidLine
 	// Convert the hand-written file to UTF-8 with LF line endings.
-	text := typed.NormalizeFile(content)
+	text := userinput.NormalizeFile(content)
 	for line := 1; text != ""; {
 		rest, err := p.parseLine(text)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // HasEdgePort reports whether SlimFaas/Listen asks the edge to listen on port for the function.
@@ -34,7 +34,7 @@ func (f Function) WithHTTPPort(port int) Function {
 		return f
 	}
 	f.Annotations = withDefaults(f.Annotations, nil) // a copy
-	entries := typed.SplitList(f.Annotations[function.AnnotationListen], nil)
+	entries := userinput.SplitList(f.Annotations[function.AnnotationListen], nil)
 	f.Annotations[function.AnnotationListen] = strings.Join(append(entries, strconv.Itoa(port)), ",")
 	f.Spec, _ = function.Parse(f.Name, f.Annotations)
 	return f

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // These limits make reading fail early on an alias bomb or a file that is not a manifest.
@@ -105,7 +105,7 @@ func loadFile(path string) (*node, []Problem) {
 func parse(path, content string) (*node, []Problem) {
 	l := &fileLoader{
 		file:    path,
-		content: typed.NormalizeFile(content),
+		content: userinput.NormalizeFile(content),
 	}
 	decoder := yaml.NewDecoder(strings.NewReader(content))
 	var document yaml.Node
@@ -132,7 +132,7 @@ func parse(path, content string) (*node, []Problem) {
 // addSyntaxError records a YAML error. It names causes that the parser's message hides, such as a tab or a
 // wrong encoding.
 func (l *fileLoader) addSyntaxError(content string, err error) {
-	if line, cause := typed.DiagnoseYAML(content); cause != "" {
+	if line, cause := userinput.DiagnoseYAML(content); cause != "" {
 		l.addProblem(line, "", "%s", cause)
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // corsAndHostAnnotations translates two variables of a project's environment into annotations:
@@ -25,7 +25,7 @@ func corsAndHostAnnotations(environ []string) (map[string]string, error) {
 		}
 	}
 	// With nil, SplitList splits at every comma, semicolon and line break.
-	for _, item := range typed.SplitList(annotations[function.AnnotationOwnHosts], nil) {
+	for _, item := range userinput.SplitList(annotations[function.AnnotationOwnHosts], nil) {
 		if _, ok := function.ParseOwnHost(item); !ok {
 			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com",
 				item)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Parts are the functions, jobs and processes of a manifest, without the settings of SlimFaas itself.
@@ -125,7 +125,7 @@ func annotationsWithLocalhostName(name string, annotations map[string]string) ma
 	if host := LocalhostName(name); host != "" && !spec.TCPOnly {
 		// The list is parsed and joined again, because it may be quoted or a JSON array. With nil, SplitList
 		// treats every semicolon as a separator.
-		hosts := typed.SplitList(merged[function.AnnotationHost], nil)
+		hosts := userinput.SplitList(merged[function.AnnotationHost], nil)
 		merged[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
 	}
 	return merged

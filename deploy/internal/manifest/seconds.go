@@ -3,7 +3,7 @@ package manifest
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // readSeconds reads a whole number of seconds in the given range, which may also be written as a duration
@@ -12,7 +12,7 @@ func (b *manifestBuilder) readSeconds(n *node, keyPath string, fallback, minSeco
 	if n == nil {
 		return fallback
 	}
-	seconds, ok := typed.ParseDurationInUnits(n.text, time.Second)
+	seconds, ok := userinput.ParseDurationInUnits(n.text, time.Second)
 	if !ok || seconds < minSeconds || seconds > maxSeconds {
 		b.addProblem(n, keyPath, "must be a whole number %d–%d of seconds, or a duration such as 90s or 5m, found %s",
 			minSeconds, maxSeconds, n.displayValue())

@@ -24,8 +24,8 @@ import (
 	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/shared/reload"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -146,7 +146,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics) 
 		problem := fmt.Sprintf("line %d: "+text, append([]any{lineNumber}, args...)...)
 		diagnostics.problems = append(diagnostics.problems, problem)
 	}
-	for line := range strings.Lines(typed.NormalizeFile(content)) {
+	for line := range strings.Lines(userinput.NormalizeFile(content)) {
 		lineNumber++
 		fields := strings.Fields(line)
 		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
@@ -156,7 +156,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics) 
 			addError("expected a name and a key, separated by a space")
 			continue
 		}
-		name, key := typed.Unquote(strings.TrimSuffix(fields[0], ":")), typed.Unquote(fields[1])
+		name, key := userinput.Unquote(strings.TrimSuffix(fields[0], ":")), userinput.Unquote(fields[1])
 		keyHash := sha256.Sum256([]byte(key))
 		hexHash, isHashed := cutHashPrefix(key)
 		switch {
@@ -196,7 +196,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics) 
 // cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
 func cutHashPrefix(key string) (hexHash string, ok bool) {
 	separatorIndex := strings.IndexAny(key, ":=")
-	if separatorIndex < 0 || typed.EnumIndex(key[:separatorIndex], "sha256", "sha-256") < 0 {
+	if separatorIndex < 0 || userinput.EnumIndex(key[:separatorIndex], "sha256", "sha-256") < 0 {
 		return "", false
 	}
 	return key[separatorIndex+1:], true

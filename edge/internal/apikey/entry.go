@@ -4,8 +4,8 @@ import (
 	"encoding/base64"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -33,7 +33,7 @@ var hashFormatRegexp = lazyregexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([
 // trimHolderName removes the punctuation that separates a holder's name from its key.
 func trimHolderName(field string) string {
 	const separators = ":,;"
-	return strings.TrimRight(typed.Unquote(strings.TrimRight(field, separators)), separators)
+	return strings.TrimRight(userinput.Unquote(strings.TrimRight(field, separators)), separators)
 }
 
 // entrySkipReason returns why a line of the key file must be skipped, or "" if the line is valid. firstField

@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/timescale"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // settingsPrefix is the prefix of the edge's environment variables, for use in error messages.
@@ -207,7 +207,7 @@ func (d *Data) areStreamsPublic(log *slog.Logger) bool {
 func parseVisibility(text string) (isPublic, isValid bool) {
 	// SlimFaas for .NET also accepts "0" for Public and "1" for Private, so the first two entries mean
 	// public.
-	index := typed.EnumIndex(text, "Public", "0", "Private", "1")
+	index := userinput.EnumIndex(text, "Public", "0", "Private", "1")
 	return index == 0 || index == 1, index >= 0
 }
 

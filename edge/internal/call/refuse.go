@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxRetryAfter caps the Retry-After header. Its value is estimated from the duration of the function's
@@ -97,7 +97,7 @@ func (h *Handler) writeNoReplicaError(
 		} else if !f.Spec().ForwardPrefer {
 			timeoutSource += ", or Prefer: wait"
 		}
-		p.Detail = "No replica of " + f.Name() + " was ready within " + typed.FormatDuration(waitDuration) +
+		p.Detail = "No replica of " + f.Name() + " was ready within " + userinput.FormatDuration(waitDuration) +
 			" (" + timeoutSource + ")."
 		p.Advice = f.Diagnosis(&info.Caller)
 		if holder := f.GroupHolderFor(info.Caller.May(access.SeeFailures)); holder != "" {

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // ErrNoData means that the client of a port with SlimFaas/TcpWakeOnData left or timed out before its first byte.
@@ -84,7 +84,7 @@ func describeTCPError(err error, timeout time.Duration) error {
 	case errors.Is(err, replica.ErrTooManyPending):
 		remedy = "raise EDGE_PARKED_PER_FUNCTION or EDGE_PARKED_TOTAL"
 	case errors.Is(err, replica.ErrWaitTimeout):
-		remedy = "to wait longer than " + typed.FormatDuration(timeout) +
+		remedy = "to wait longer than " + userinput.FormatDuration(timeout) +
 			", raise DefaultSync.HttpTimeout of SlimFaas/Configuration"
 	case errors.Is(err, replica.ErrCallerHoldsGroup):
 		remedy = "functions that must run together cannot share a SlimFaas/ExclusiveGroup"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // MaxLongPollWait caps the ?wait= parameter of long-polling requests.
@@ -52,6 +52,6 @@ func ParseWait(query string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseUint(text, 10, 16); err == nil {
 		return min(time.Duration(seconds)*time.Second, MaxLongPollWait), true
 	}
-	wait, ok := typed.Duration(text, 0)
+	wait, ok := userinput.Duration(text, 0)
 	return min(wait, MaxLongPollWait), ok && wait >= 0
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -67,7 +67,7 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 		if len(values) > 1 || !ok || d < option.minimum || d > option.maximum {
 			errs = append(errs, fmt.Errorf(
 				"%s must be a single duration (such as 90s or 1h30m) or number of seconds, from %s to %s",
-				option.displayName, typed.FormatDuration(option.minimum), typed.FormatDuration(option.maximum)))
+				option.displayName, userinput.FormatDuration(option.minimum), userinput.FormatDuration(option.maximum)))
 		}
 		*option.dest = d
 	}
@@ -87,7 +87,7 @@ func parseDuration(text string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second, true
 	}
-	return typed.Duration(text, 0)
+	return userinput.Duration(text, 0)
 }
 
 // Fingerprint returns a hash that tells a retry from a different request with the same idempotency key. It

@@ -16,7 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -204,13 +204,13 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 			"handle (lower SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, upstream.ErrUploadTimeout):
 		return fmt.Sprintf("the function responded, but did not read the whole request body within %s "+
-			"(%s.HttpTimeout of SlimFaas/Configuration)", typed.FormatDuration(timeout), configSection)
+			"(%s.HttpTimeout of SlimFaas/Configuration)", userinput.FormatDuration(timeout), configSection)
 	case errors.Is(err, errIncompleteResponse) && errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("the response began, but did not end within %s (%s.HttpTimeout of SlimFaas/Configuration)",
-			typed.FormatDuration(timeout), configSection)
+			userinput.FormatDuration(timeout), configSection)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no response within %s (%s.HttpTimeout of SlimFaas/Configuration)",
-			typed.FormatDuration(timeout), configSection)
+			userinput.FormatDuration(timeout), configSection)
 	case errors.Is(err, context.Canceled):
 		return "the attempt was cancelled"
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/problem"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxReasonBytes caps the explanation that internal callers get for an invalid response, which may quote that
@@ -87,7 +87,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Type:   "urn:slimfaas:body-too-slow",
 			Title:  "Request body too slow",
 			Status: http.StatusRequestTimeout,
-			Detail: "The request body stalled for " + typed.FormatDuration(x.callerIdleTimeout) +
+			Detail: "The request body stalled for " + userinput.FormatDuration(x.callerIdleTimeout) +
 				" (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT) or arrived at less than 512 bytes per second. " +
 				"The function received an incomplete request.",
 		}
@@ -106,7 +106,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Type:   "urn:slimfaas:timeout",
 			Title:  "Function timed out",
 			Status: http.StatusGatewayTimeout,
-			Detail: "The function sent no response headers within " + typed.FormatDuration(x.HeaderTimeout) + ".",
+			Detail: "The function sent no response headers within " + userinput.FormatDuration(x.HeaderTimeout) + ".",
 			Advice: "To allow more time, raise DefaultSync.HttpTimeout of SlimFaas/Configuration.",
 		}
 	case errors.Is(err, errRefused):

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // settingsPrefix is the prefix of the environment variables, for use in error messages.
@@ -197,7 +197,7 @@ type Members []Member
 func (m *Members) UnmarshalText(text []byte) error {
 	var list Members
 	seen := map[string]bool{}
-	for _, item := range typed.SplitList(string(text), nil) {
+	for _, item := range userinput.SplitList(string(text), nil) {
 		member, err := ParseMember(item)
 		if err != nil {
 			return err

@@ -5,7 +5,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxOrphansPerRound is the maximum number of orphans that one round of housekeeping dead-letters. An orphan
@@ -112,7 +112,7 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 }
 
 func (a *assigner) orphanErrorText() string {
-	return "the function has not existed for " + typed.FormatDuration(a.limits.OrphanedCallTimeout)
+	return "the function has not existed for " + userinput.FormatDuration(a.limits.OrphanedCallTimeout)
 }
 
 // expireUnblockedOrphan ends an orphan that has just got its ordering key. Housekeeping would end only one call of each

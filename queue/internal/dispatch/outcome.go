@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -153,7 +153,7 @@ func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Fin
 	if delay == 0 {
 		if p.busyDuration >= maxBusyDuration {
 			return p.retryOrFail(nowMs, result.status,
-				fmt.Sprintf("status %d, for more than %s", result.status, typed.FormatDuration(maxBusyDuration)))
+				fmt.Sprintf("status %d, for more than %s", result.status, userinput.FormatDuration(maxBusyDuration)))
 		}
 		// The delay equals the time waited so far, clamped to the two bounds, so it grows exponentially. The
 		// ID and time seed the jitter.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // attemptDeadline is an entry in the heap of deadlines. It is obsolete if the attempt's deadline has since
@@ -65,7 +65,7 @@ func (a *assigner) tick(now time.Time) {
 		}
 		text := fmt.Sprintf(
 			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)",
-			awaitedEvent, typed.FormatDuration(attemptTimeout(a.retryPolicyFor(d.attempt).spec)),
+			awaitedEvent, userinput.FormatDuration(attemptTimeout(a.retryPolicyFor(d.attempt).spec)),
 		)
 		if d.stopNotice != "" {
 			text = "no " + awaitedEvent + ": " + d.stopNotice

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -42,7 +42,7 @@ func (run runningRun) blame(wait *overdue.Wait, now time.Time) {
 	if !run.deadline.IsZero() { // the platform does not enforce it, as when it was set after the run had started
 		limit = "was not stopped by ActiveDeadlineSeconds"
 	}
-	age := typed.FormatDuration(now.Sub(run.startedAt).Truncate(time.Minute))
+	age := userinput.FormatDuration(now.Sub(run.startedAt).Truncate(time.Minute))
 	wait.BlockingRun = run.id.String()
 	wait.Reason = fmt.Sprintf("run %s has been running for %s, and %s", run.id, age, limit)
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Exit codes of the sub-commands.
@@ -176,7 +176,7 @@ func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 		f.StringVar(&inv.secretsDir, "secrets", inv.SecretsDir,
 			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
 		inv.timeout = defaultTimeout(command.name)
-		f.Var((*typed.DurationFlag)(&inv.timeout), "wait", "`duration` for which to retry before giving up")
+		f.Var((*userinput.DurationFlag)(&inv.timeout), "wait", "`duration` for which to retry before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -13,7 +13,7 @@ const maxPreviewBytes = 1 << 10
 
 // isPeek reports whether the caller inspects a stream. It then gets previews, and does not count as a reader.
 func (r *request) isPeek() bool {
-	peek, _ := typed.Bool(r.query["peek"])
+	peek, _ := userinput.Bool(r.query["peek"])
 	return peek
 }
 

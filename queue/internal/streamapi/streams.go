@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/shared/function"
 	api "github.com/slimfaas/slimfaas/shared/streams"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 func (r *request) listStreams(context.Context) (any, error) {
@@ -70,7 +70,7 @@ func (r *request) deleteStream(ctx context.Context) (any, error) {
 }
 
 func (r *request) wantsDetails() bool {
-	details, _ := typed.Bool(r.query["details"])
+	details, _ := userinput.Bool(r.query["details"])
 	return details
 }
 
@@ -118,7 +118,7 @@ func (r *request) addDetails(list []api.Stream, storedNames []string) {
 		r.addRefusals(described, name)
 		_, described.Unread = slices.BinarySearch(unread, name)
 		if described.Unread {
-			described.SimilarName = typed.ClosestMatch(name, consumed)
+			described.SimilarName = userinput.ClosestMatch(name, consumed)
 		}
 	}
 }

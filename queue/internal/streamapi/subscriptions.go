@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 	api "github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/table"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -237,7 +237,7 @@ func parseReplayStart(text string, info stream.Info, now time.Time) (streams.Pos
 	}
 	// An unescaped plus sign in a time zone arrives as a blank.
 	start, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
-	if age, ok := typed.Duration(text, 0); ok && age >= 0 {
+	if age, ok := userinput.Duration(text, 0); ok && age >= 0 {
 		start, err = now.Add(-age), nil
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	api "github.com/slimfaas/slimfaas/shared/streams"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -76,7 +76,7 @@ func (a *API) UnreadStreams(now time.Time) (list []*wire.UnreadStream) {
 	}
 	unread, consumed := a.classifyStreams(&wire.StreamCaller{Operator: true}, now)
 	for _, name := range unread[:min(len(unread), maxUnreadStreams)] {
-		list = append(list, &wire.UnreadStream{Stream: name, Similar: typed.ClosestMatch(name, consumed)})
+		list = append(list, &wire.UnreadStream{Stream: name, Similar: userinput.ClosestMatch(name, consumed)})
 	}
 	return list
 }

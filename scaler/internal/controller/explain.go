@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // ErrNotLeading is returned by methods that only the leading scaler can serve.
@@ -109,7 +109,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 		e.AsyncLimitNote = fmt.Sprintf(
 			"limited to %d at a time, because the function responded with %d (busy) %s ago; "+
 				"the limit rises again as calls succeed",
-			async.ConcurrencyLimit, async.BusyStatus, typed.FormatDuration(max(now.Sub(async.BusyAt), 0).Round(time.Second)),
+			async.ConcurrencyLimit, async.BusyStatus, userinput.FormatDuration(max(now.Sub(async.BusyAt), 0).Round(time.Second)),
 		)
 	}
 	return e, true

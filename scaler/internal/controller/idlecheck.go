@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxIdleChecksInFlight limits the concurrent idle checks of all functions. Further checks start as others end.
@@ -187,7 +187,7 @@ func (t *leaderTerm) logUnconfirmedStops(f *workload.Function, st *functionState
 	for _, id := range st.drain.Stoppable {
 		if c := st.idleChecks.find(id); st.awaitsIdleChecks() && c != nil && c.Outcome == decide.IdleFailed && c.WasReady {
 			t.Log.Warn("stopping a replica whose idle check has failed for maxDelay", "fn", f.Name, "replica", id.Name,
-				"maxDelay", typed.FormatDuration(st.idleChecks.check.MaxDelay), "reason", c.Reason)
+				"maxDelay", userinput.FormatDuration(st.idleChecks.check.MaxDelay), "reason", c.Reason)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -111,7 +111,7 @@ func describeLastDrop(port portview.Port, edges []demand.EdgeListeners, now time
 		if warning == "" || age < latestAge {
 			latestAge = age
 			warning = fmt.Sprintf("%s closed a connection to %s %s ago: %s",
-				edge.Edge.Name, port, typed.FormatDuration(age.Round(time.Second)), dropped.GetReason())
+				edge.Edge.Name, port, userinput.FormatDuration(age.Round(time.Second)), dropped.GetReason())
 		}
 	}
 	return warning

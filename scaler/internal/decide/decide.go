@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/restart"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Kind classifies a decision by its cause.
@@ -180,7 +180,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			Replicas:          minReplicas,
 			Kind:              IdleScaleDown,
 			WhatWouldChangeIt: "wakes on the next call or wake request",
-			Reason:            fmt.Sprintf("no activity for %s (its idle timeout)", typed.FormatDuration(idleTimeout)),
+			Reason:            fmt.Sprintf("no activity for %s (its idle timeout)", userinput.FormatDuration(idleTimeout)),
 			Code:              function.CodeIdleTimeout,
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
@@ -392,12 +392,12 @@ func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idl
 		return "stays awake until `slimfaas wake-all --undo`"
 	case function.CodeOpenConnection:
 		return fmt.Sprintf("%s %s after the last connection closes; close the client, "+
-			"or set %s to close idle connections", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
+			"or set %s to close idle connections", outcome, userinput.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
 	case function.CodeOpenStream:
 		return fmt.Sprintf("%s %s after the last stream or WebSocket closes; close the client, "+
-			"or set %s to close idle streams", outcome, typed.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
+			"or set %s to close idle streams", outcome, userinput.FormatDuration(idleTimeout), function.AnnotationStreamIdle)
 	default:
-		return fmt.Sprintf("%s after %s without activity", outcome, typed.FormatDuration(idleTimeout))
+		return fmt.Sprintf("%s after %s without activity", outcome, userinput.FormatDuration(idleTimeout))
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // IdleOutcome classifies the result of an idle check (SlimFaas/IdleCheck). A higher value is a stronger reason to
@@ -121,7 +121,7 @@ func describeIdleHold(d *Decision, check *function.IdleCheck, state ReplicaIdleS
 		deadline := state.FailingSince.Add(check.MaxDelay)
 		d.Reason = "it counts as busy, because its idle check fails: " + state.Reason
 		d.WhatWouldChangeIt += fmt.Sprintf(", or at %s if it keeps failing (maxDelay is %s)",
-			deadline.UTC().Format(time.RFC3339), typed.FormatDuration(check.MaxDelay))
+			deadline.UTC().Format(time.RFC3339), userinput.FormatDuration(check.MaxDelay))
 		d.ReevaluateAt = earliest(d.ReevaluateAt, deadline)
 	case IdleUnsupported:
 		d.Reason = "its idle check cannot run: " + state.Reason

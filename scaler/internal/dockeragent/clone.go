@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // unclonableReason returns why a container cannot be cloned, or "" if it can.
@@ -26,7 +26,7 @@ func (info *containerInfo) unclonableReason() string {
 		return "it is not scaled beyond the replicas that you started, because with its network_mode: " +
 			"all replicas would listen on the same address"
 	}
-	if strings.EqualFold(typed.Unquote(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
+	if strings.EqualFold(userinput.Unquote(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
 		return ""
 	}
 	for _, m := range info.inspected.Mounts {

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // containerInfo is what the Docker agent derives from inspecting one container.
@@ -99,7 +99,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	info.choosePort()
 	info.readHealth()
 	info.checkNetworkOwner()
-	if c.HostConfig.RestartPolicy.IsAlways() && typed.Unquote(labels[function.AnnotationExclusiveGroup]) != "" {
+	if c.HostConfig.RestartPolicy.IsAlways() && userinput.Unquote(labels[function.AnnotationExclusiveGroup]) != "" {
 		info.warnings = append(info.warnings, function.RestartAlwaysWarning)
 	}
 	if c.HostConfig.AutoRemove && !info.pausesToSleep() {
@@ -160,7 +160,7 @@ func (info *containerInfo) pausesToSleep() bool {
 }
 
 func asksToPause(labels map[string]string) bool {
-	return strings.EqualFold(typed.Unquote(labels[function.AnnotationSleepMode]), "pause")
+	return strings.EqualFold(userinput.Unquote(labels[function.AnnotationSleepMode]), "pause")
 }
 
 func firstOrEmpty(names []string) string {

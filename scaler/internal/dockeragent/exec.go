@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // execSession is a command that runs in a function's container.
@@ -97,7 +97,7 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 		isRunning := info != nil && info.state.Status == plan.Running
 		if isRunning && !session.isHealthCheck && now.Sub(session.startedAt) < compose.MaxTaskDuration {
 			return "a command of docker exec is running, which keeps it awake for up to " +
-				typed.FormatDuration(compose.MaxTaskDuration)
+				userinput.FormatDuration(compose.MaxTaskDuration)
 		}
 	}
 	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
@@ -107,7 +107,7 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 		isRunning := s.oneOff != nil && s.oneOff.state.Status == plan.Running
 		if isRunning && now.Sub(s.oneOff.state.StartedAt) < compose.MaxTaskDuration && d.oneOffDependsOn(s.oneOff, w) {
 			return "a container of docker compose run depends on it, which keeps it awake for up to " +
-				typed.FormatDuration(compose.MaxTaskDuration)
+				userinput.FormatDuration(compose.MaxTaskDuration)
 		}
 	}
 	return ""

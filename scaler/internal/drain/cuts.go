@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // CutKind is a kind of work that a drain may end.
@@ -43,7 +43,7 @@ func (c Cut) Describe(reason Reason) string {
 		return fmt.Sprintf("closed the upgraded connections to %s for %s %s", name, reason, c.Limit.describeCut())
 	case CutExpired:
 		return fmt.Sprintf("closed %s to %s that began during %s, after at least %s; raise %s, of which such streams "+
-			"get half", countOf(c.Count, "stream"), name, reason, typed.FormatDuration(c.Limit.Timeout), c.Limit.Setting)
+			"get half", countOf(c.Count, "stream"), name, reason, userinput.FormatDuration(c.Limit.Timeout), c.Limit.Setting)
 	case CutSilent:
 		return fmt.Sprintf("closed %s to %s for %s; %s allows a longer silence within the drain's timeout for "+
 			"standing connections, but a streamed response to a POST that is silent for that long can then be cut too",
@@ -86,13 +86,13 @@ func (l Limit) describeCut() string {
 		return "without waiting; omit " + settingForce + " to wait"
 	}
 	if l.Setting == settingPause {
-		return fmt.Sprintf("after at most %s; run `%s` first to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
+		return fmt.Sprintf("after at most %s; run `%s` first to wait longer", userinput.FormatDuration(l.Timeout), l.Setting)
 	}
 	if l.Setting == settingWatch {
 		return fmt.Sprintf("after at most %s; set %s in the manifest to exclude the function",
-			typed.FormatDuration(l.Timeout), l.Setting)
+			userinput.FormatDuration(l.Timeout), l.Setting)
 	}
-	return fmt.Sprintf("after a drain of %s; raise %s to wait longer", typed.FormatDuration(l.Timeout), l.Setting)
+	return fmt.Sprintf("after a drain of %s; raise %s to wait longer", userinput.FormatDuration(l.Timeout), l.Setting)
 }
 
 // describeClosing is describeCut for standing connections, which stay open beyond their limit while requests run.
@@ -101,7 +101,7 @@ func (l Limit) describeClosing() string {
 		return l.describeCut()
 	}
 	return fmt.Sprintf("after at least %s; raise %s to wait longer, but it then limits requests too",
-		typed.FormatDuration(l.Timeout), l.Setting)
+		userinput.FormatDuration(l.Timeout), l.Setting)
 }
 
 // recordStop adds to d.Cuts what the stop of the Stoppable victims ends. A repeated stop adds nothing.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // requests returns how many of the open calls are requests or async attempts.
@@ -131,7 +131,7 @@ func (l Limit) describeWait() string {
 	if !l.IsSet() {
 		return ""
 	}
-	return fmt.Sprintf(", for up to %s (%s)", typed.FormatDuration(l.Timeout), l.Setting)
+	return fmt.Sprintf(", for up to %s (%s)", userinput.FormatDuration(l.Timeout), l.Setting)
 }
 
 func countOf(n int, noun string) string {

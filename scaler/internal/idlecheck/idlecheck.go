@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -183,7 +183,7 @@ func replicaAddress(replica *orchestrator.Replica, port int) (string, error) {
 func describeError(ctx context.Context, err error, timeout time.Duration) string {
 	switch {
 	case ctx.Err() != nil:
-		return "timed out after " + typed.FormatDuration(timeout)
+		return "timed out after " + userinput.FormatDuration(timeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "failed: connection refused"
 	}

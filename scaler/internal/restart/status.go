@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -74,9 +74,9 @@ func (r *Restart) updateStatus(in Input, demand Demand, replicas classifiedRepli
 		r.failStart(in, demand, function.CauseCannotRun, in.ReplicaCreateError)
 	case !r.startingSince.IsZero() && in.Now.Sub(r.startingSince) >= in.StartTimeout:
 		r.failStart(in, demand, function.CauseStartTimeout,
-			"a new replica was not ready within "+typed.FormatDuration(in.StartTimeout), r.Status.Detail)
+			"a new replica was not ready within "+userinput.FormatDuration(in.StartTimeout), r.Status.Detail)
 	case min(in.Now.Sub(r.LastProgressAt), in.Now.Sub(r.lastWaitingAt)) > progressTimeout:
-		r.fail(function.CauseOther, "it made no progress for "+typed.FormatDuration(progressTimeout),
+		r.fail(function.CauseOther, "it made no progress for "+userinput.FormatDuration(progressTimeout),
 			cmp.Or(in.WaitingFor, r.Status.Detail))
 	default:
 		r.KeepsAwake = isStarting && demand.IsIdle

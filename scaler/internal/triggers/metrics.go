@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxScrapesPerFunction limits how many replicas of one function are scraped at once.
@@ -269,8 +269,8 @@ func (j *scrapeJob) incompleteReason(now time.Time, q *query, isExternalSource b
 	for targetName, firstSuccessAt := range j.firstSuccessAt {
 		if now.Sub(firstSuccessAt) < q.maxRange && (q.needsScrape || isExternalSource || targetName == "") {
 			return fmt.Sprintf("the query's range is %s, but %s has been scraped for only %s",
-				typed.FormatDuration(q.maxRange), cmp.Or(targetName, "SlimFaas"),
-				typed.FormatDuration(now.Sub(firstSuccessAt).Round(time.Second)))
+				userinput.FormatDuration(q.maxRange), cmp.Or(targetName, "SlimFaas"),
+				userinput.FormatDuration(now.Sub(firstSuccessAt).Round(time.Second)))
 		}
 	}
 	return ""

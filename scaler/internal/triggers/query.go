@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -96,7 +96,7 @@ func compileQuery(text, function, namespace string) (*query, error) {
 	}
 	if q.maxRange > maxQueryRange {
 		return nil, fmt.Errorf("the query's range is %s, but the maximum is %s",
-			typed.FormatDuration(q.maxRange), typed.FormatDuration(maxQueryRange))
+			userinput.FormatDuration(q.maxRange), userinput.FormatDuration(maxQueryRange))
 	}
 	q.text = reduceToNumber(expr).String()
 	return q, nil

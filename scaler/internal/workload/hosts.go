@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // HostRules restricts which namespaces may use which host names (SlimFaas/Host). With the zero value, each
@@ -24,7 +24,7 @@ func ParseHostRules(items []string) (HostRules, error) {
 	for _, item := range items {
 		namespace, hostText, _ := strings.Cut(item, "=")
 		namespace = strings.TrimSpace(namespace)
-		pattern, ok := typed.Host(hostText)
+		pattern, ok := userinput.Host(hostText)
 		if !ok || namespace == "" || strings.ContainsAny(namespace, " ;,") {
 			return rules, fmt.Errorf("%q: expected namespace=host, as in team-a=*.a.example.com or team-b=shop.example.com",
 				item)

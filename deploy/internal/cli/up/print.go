@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // printer writes whole lines. It is safe for concurrent use.
@@ -56,7 +56,7 @@ func describeIdleTimeout(seconds int) string {
 	if seconds == 0 {
 		return "after each call"
 	}
-	return "after " + typed.FormatDuration(time.Duration(seconds)*time.Second) + " without calls"
+	return "after " + userinput.FormatDuration(time.Duration(seconds)*time.Second) + " without calls"
 }
 
 // formatCommand returns a command as text in which to look for patterns. Of `sh -c SCRIPT`, it returns the script.

@@ -27,7 +27,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // Finding is an error or warning about one line of a file.
@@ -103,7 +103,7 @@ func CheckFile(ctx context.Context, content []byte, source Source) (*Report, err
 			return r, nil
 		case err != nil:
 			// Prefer a plain explanation of a common mistake, such as a tab, to the parser's error.
-			if line, reason := typed.DiagnoseYAML(string(content)); reason != "" {
+			if line, reason := userinput.DiagnoseYAML(string(content)); reason != "" {
 				return nil, fmt.Errorf("line %d %s", line, reason)
 			}
 			return nil, fmt.Errorf("reading the YAML: %w", err)
@@ -292,7 +292,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string, areKubernetesLabels
 // didYouMean returns a message suffix that suggests the known name closest to a mistyped one, or "" if none
 // is close.
 func didYouMean(name string, known []string) string {
-	if nearest := typed.ClosestMatch(name, known); nearest != "" {
+	if nearest := userinput.ClosestMatch(name, known); nearest != "" {
 		return "; did you mean " + nearest + "?"
 	}
 	return ""

@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // tlsEnvVar, true or false, overrides the manifest's cluster.tls.
@@ -156,7 +156,7 @@ func (s *Set) StopQueues() { restarter.ShutdownAll(s.queueRestarters) }
 // last. The wait also ends after the edges' grace period, or at a forced stop. The result is when the time for running
 // calls and connections ends.
 func (s *Set) DrainEdges() (drainEndsAt time.Time) {
-	drainTimeout, _ := typed.Duration(s.plan.settingOf("edge", "EDGE_DRAIN"), time.Second) // the edge has accepted it
+	drainTimeout, _ := userinput.Duration(s.plan.settingOf("edge", "EDGE_DRAIN"), time.Second) // the edge has accepted it
 	drainEndsAt = time.Now().Add(s.plan.durationSetting("EDGE_DRAIN_DELAY") + drainTimeout)
 	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
 	for {

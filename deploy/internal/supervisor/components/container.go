@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // containerDrainTimeout is the time that requests and async deliveries share when the all-in-one container stops,
@@ -41,7 +41,7 @@ func (p launchPlan) edgeGracePeriod() time.Duration {
 		drainTime := max(defaultEdgeGracePeriod, 2*p.durationSetting("EDGE_DRAIN")+time.Second)
 		return p.durationSetting("EDGE_DRAIN_DELAY") + drainTime
 	}
-	drainTimeout, ok := typed.Duration(p.environ["EDGE_DRAIN"], time.Second)
+	drainTimeout, ok := userinput.Duration(p.environ["EDGE_DRAIN"], time.Second)
 	if !ok { // unset, or invalid and reported by the edge
 		return containerDrainTimeout + time.Second
 	}
@@ -50,7 +50,7 @@ func (p launchPlan) edgeGracePeriod() time.Duration {
 
 // durationSetting returns a component's setting. It is 0 if that is unset, or invalid and reported by the component.
 func (p launchPlan) durationSetting(name string) time.Duration {
-	if value, ok := typed.Duration(p.environ[name], time.Second); ok {
+	if value, ok := userinput.Duration(p.environ[name], time.Second); ok {
 		return value
 	}
 	return 0

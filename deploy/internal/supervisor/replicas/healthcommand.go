@@ -7,8 +7,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/typed"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // usesHealthCommand reports whether the next check runs the manifest's health.command. Starting a process is
@@ -53,7 +53,7 @@ func runHealthCommand(ctx context.Context, manager *process.Manager, spec proces
 	case <-p.Done():
 	case <-ctx.Done():
 		p.Stop(ctx.Done())
-		return fmt.Errorf("health.command did not finish within %s (health.timeoutSeconds)", typed.FormatDuration(timeout))
+		return fmt.Errorf("health.command did not finish within %s (health.timeoutSeconds)", userinput.FormatDuration(timeout))
 	}
 	if !p.Failed() {
 		return nil

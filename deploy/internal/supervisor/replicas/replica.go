@@ -22,7 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/scaler/agent/crashloop"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -60,7 +60,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		crashCount = crashloop.NextCrashCount(crashCount, uptime)
 		restartDelay := crashloop.Delay(crashCount)
 		detail := fmt.Sprintf("%s; crash %d, restarting in %v",
-			outcome.reason, crashCount, typed.FormatDuration(restartDelay))
+			outcome.reason, crashCount, userinput.FormatDuration(restartDelay))
 		condition := function.Condition{Cause: outcome.cause, CrashCount: crashCount, Detail: detail, Failure: outcome.reason}
 		if f.opts.NoRestart {
 			condition = function.Condition{Cause: outcome.cause, Detail: outcome.reason + "; not restarted (--no-restart)"}
@@ -174,9 +174,9 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
 func timeoutReason(timeout time.Duration, wasReady bool, lastProbeProblem string) string {
-	reason := fmt.Sprintf("start timed out: not ready for %v", typed.FormatDuration(timeout))
+	reason := fmt.Sprintf("start timed out: not ready for %v", userinput.FormatDuration(timeout))
 	if wasReady {
-		reason = fmt.Sprintf("health check failed: not ready for %v", typed.FormatDuration(timeout))
+		reason = fmt.Sprintf("health check failed: not ready for %v", userinput.FormatDuration(timeout))
 	}
 	if lastProbeProblem != "" {
 		reason += ": " + lastProbeProblem

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,7 +31,7 @@ func (a Routes) checkDelayAllowed(
 		Type:   "key-required",
 		Title:  "API key required for this delay",
 		Detail: "Without an API key, SlimFaas-Delay is limited to " +
-			typed.FormatDuration(a.MaxKeylessDelay.Round(time.Second)) +
+			userinput.FormatDuration(a.MaxKeylessDelay.Round(time.Second)) +
 			" (EDGE_KEYLESS_MAX_DELAY). Send a key in the SlimFaas-Api-Key header or as Authorization: Bearer.",
 	})
 	return false

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,7 +31,7 @@ func (o Routes) addSkippedEvents(ctx context.Context, f *replica.Function, e *pr
 		isExplained[a.GetEvent()] = true
 		e.Warnings = append(e.Warnings, fmt.Sprintf("The event %q skipped %s %s ago, because it was published for "+
 			"another namespace. If it should arrive, publish it as %s.",
-			a.GetEvent(), f.Name(), typed.FormatDuration(max(age.Round(time.Second), time.Second)),
+			a.GetEvent(), f.Name(), userinput.FormatDuration(max(age.Round(time.Second), time.Second)),
 			environment.Published.Qualify(a.GetEvent(), f.Namespace())))
 	}
 }

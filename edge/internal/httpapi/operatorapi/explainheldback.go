@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/streams"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -58,7 +58,7 @@ func describeRateLimit(limit function.RateLimit, d *wire.FunctionDemand) string 
 		remaining += min(time.Duration(d.GetNextTryInMs())*time.Millisecond, interval)
 	}
 	text := fmt.Sprintf("%s; at this rate, the backlog of %d will be done in %s", limit, backlog,
-		typed.FormatDuration(max(remaining.Round(time.Second), time.Second)))
+		userinput.FormatDuration(max(remaining.Round(time.Second), time.Second)))
 	if d.GetBlocked() > 0 {
 		text += ", or later if ordering keys hold it up"
 	}
@@ -73,7 +73,7 @@ func describeBlockedKeys(d *wire.FunctionDemand, now time.Time) (lines []string)
 		line := fmt.Sprintf("%q: %d blocked by %s", holder.GetOrderingKey(), key.GetBlocked(),
 			health.DescribeKeyHolder(holder))
 		if wait := time.UnixMilli(holder.GetNextTryUnixMs()).Sub(now).Round(time.Second); wait > 0 {
-			line += " and is due in " + typed.FormatDuration(wait)
+			line += " and is due in " + userinput.FormatDuration(wait)
 		}
 		if key.GetFillsWindow() {
 			line += fmt.Sprintf("; with %d blocked messages, the rest of the stream waits too", streams.MaxBlockedMessages)

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/streams"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -82,8 +82,8 @@ func describeStreamConflicts(name string, wanted []function.StreamSubscription, 
 		const format = "the subscribers of stream %s disagree about %s, so the largest value applies: %v instead of %v"
 		if stream.MaxAgeSeconds > int64(want.MaxAgeSeconds) {
 			lines = append(lines, fmt.Sprintf(format, want.Name, function.AnnotationStreamMaxAge,
-				typed.FormatDuration(time.Duration(stream.MaxAgeSeconds)*time.Second),
-				typed.FormatDuration(time.Duration(want.MaxAgeSeconds)*time.Second)))
+				userinput.FormatDuration(time.Duration(stream.MaxAgeSeconds)*time.Second),
+				userinput.FormatDuration(time.Duration(want.MaxAgeSeconds)*time.Second)))
 		}
 		if stream.MaxLength > uint64(want.MaxLength) {
 			lines = append(lines,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -95,13 +95,13 @@ func (l load) describeConcurrency() string {
 		return fmt.Sprintf("%.4g calls/s × %.3g s", l.callsPerSecond, l.meanCallSeconds)
 	default:
 		return fmt.Sprintf("%.4g calls in flight on average over %s", l.meanOpenCalls,
-			typed.FormatDuration(l.window.Round(time.Second)))
+			userinput.FormatDuration(l.window.Round(time.Second)))
 	}
 }
 
 func (l load) describeRate() string {
 	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond,
-		typed.FormatDuration(l.window.Round(time.Second)))
+		userinput.FormatDuration(l.window.Round(time.Second)))
 }
 
 // measureLoad computes the load from one kind of call. countersOf and waitingOf extract that kind's counters
@@ -229,7 +229,7 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 		formula := s.Formula
 		s.Formula = func() string {
 			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(),
-				typed.FormatDuration(oldestAge.Round(time.Second)))
+				userinput.FormatDuration(oldestAge.Round(time.Second)))
 		}
 	}
 	return s

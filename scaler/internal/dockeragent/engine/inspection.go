@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/typed"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // containerIDPattern finds the ID of this process's own container in /proc/self/mountinfo, in the path where
@@ -72,7 +72,7 @@ func ParseTime(text string) time.Time {
 
 // StopTimeoutFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
 func StopTimeoutFromLabel(c *container.Config) (timeout time.Duration, found bool) {
-	seconds, ok := typed.ParseDurationInUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
+	seconds, ok := userinput.ParseDurationInUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
 	return time.Duration(seconds) * time.Second, ok && seconds >= 0
 }
 

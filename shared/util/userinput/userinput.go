@@ -1,11 +1,11 @@
-// Package typed is a set of lenient parsers for values that a person has typed in.
+// Package userinput is a set of lenient parsers for values that a person has typed in.
 //
 // It parses booleans, lists, durations, sizes and host names. Each parser accepts the common unambiguous
 // spellings and reports failure for anything else. The package has no side effects.
 //
 // The parsers return no errors, because only the caller knows what a value is for (an annotation, a setting,
 // a key file, a request) and can say what was expected.
-package typed
+package userinput
 
 import (
 	"encoding/json"
