@@ -20,8 +20,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // binDir holds the real supervisor (`local`, the program under test) and demo function, and one stub that
@@ -248,7 +248,7 @@ func (s *testStack) kill(name string) (pid int) {
 
 func (s *testStack) client() *agentapi.Client {
 	s.t.Helper()
-	token, err := secret.Read(filepath.Join(s.stateDir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(s.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -68,7 +68,7 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 			t.Errorf("the environment of edge-0 lacks %s", want)
 		}
 	}
-	token, _ := secret.Read(filepath.Join(s.stateDir, "secrets"), "token-edge")
+	token, _ := secretfile.Read(filepath.Join(s.stateDir, "secrets"), "token-edge")
 	for _, forbidden := range []string{"QUEUE_SOMETHING", "OTHER_SECRET", token} {
 		if strings.Contains(string(log), forbidden) {
 			t.Errorf("the environment of edge-0 has %s", forbidden)

@@ -13,8 +13,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // stubbedPrograms are the names under which the test binary calls runStub.
@@ -61,7 +61,7 @@ func runStub() {
 
 // listFunctions responds with the supervisor's workloads. The working directory is the state directory.
 func listFunctions(w http.ResponseWriter, r *http.Request) {
-	token, err := secret.Read("secrets", keys.AgentTokenFile)
+	token, err := secretfile.Read("secrets", keys.AgentTokenFile)
 	if err != nil {
 		panic(err)
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -135,7 +135,7 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 	}
 	var token string
 	if links.SecretsDir != "" {
-		token, err = secret.Read(links.SecretsDir, "token-edge")
+		token, err = secretfile.Read(links.SecretsDir, "token-edge")
 		if err != nil {
 			return nil, err
 		}

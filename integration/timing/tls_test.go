@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -84,7 +84,7 @@ func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack 
 		Env:       []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS},
 	})
 	secrets := filepath.Join(c.State, "secrets")
-	token, err := secret.Read(secrets, "token-edge")
+	token, err := secretfile.Read(secrets, "token-edge")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -114,7 +114,7 @@ func (c *config) appOptions() (options app.Options, err error) {
 		tokens[keys.AgentTokenFile] = &c.agentToken
 	}
 	for name, token := range tokens {
-		*token, err = secret.Read(c.Identity.SecretsDir, name)
+		*token, err = secretfile.Read(c.Identity.SecretsDir, name)
 		errs = append(errs, err)
 	}
 	return options, errors.Join(errs...)

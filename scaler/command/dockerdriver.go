@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 const dockerDriverUsage = `scaler docker-driver starts, stops and clones containers for the
@@ -76,7 +76,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		return fmt.Errorf("%sSECRETS_DIR is not set: docker-driver needs its file %s to authenticate the scalers",
 			envPrefix, keys.AgentTokenFile)
 	}
-	token, err := secret.Read(cfg.Shared.SecretsDir, keys.AgentTokenFile)
+	token, err := secretfile.Read(cfg.Shared.SecretsDir, keys.AgentTokenFile)
 	if err != nil {
 		return err
 	}

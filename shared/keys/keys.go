@@ -15,9 +15,9 @@ import (
 
 	"github.com/nats-io/nkeys"
 
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // AgentTokenFile is the file name of the token for the API of the agent, the process that starts replicas on
@@ -59,7 +59,7 @@ func EnsureSecrets(dir string) error {
 		}
 	}
 	for _, name := range []string{"routes.password", "token-edge", "token-queue", "token-scaler", AgentTokenFile} {
-		if _, err := secret.Read(dir, name); err == nil {
+		if _, err := secretfile.Read(dir, name); err == nil {
 			continue
 		}
 		random := make([]byte, 32)
@@ -84,7 +84,7 @@ func ProvisionProcess(dir, role, processName string, extraNames ...string) error
 		return fmt.Errorf("creating the secrets directory of %s: %w", processName, err)
 	}
 	for _, file := range secretsByRole[role] {
-		value, err := secret.Read(dir, file)
+		value, err := secretfile.Read(dir, file)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func loadOrCreateCA(dir string) (*tlsconf.Authority, error) {
 // ensureBusKey creates the private NATS key (the nkey seed) name.seed if it is missing, and writes its public
 // key to name.pub.
 func ensureBusKey(dir, name string) error {
-	seed, err := secret.Read(dir, name+".seed")
+	seed, err := secretfile.Read(dir, name+".seed")
 	var pair nkeys.KeyPair
 	if err == nil {
 		pair, err = nkeys.FromSeed([]byte(seed))
@@ -146,7 +146,7 @@ func writeSeed(dir, name string, pair nkeys.KeyPair) error {
 
 // writeSecret writes a secret durably, unless the file already has that value.
 func writeSecret(dir, name, value string) error {
-	stored, err := secret.Read(dir, name)
+	stored, err := secretfile.Read(dir, name)
 	if err == nil && stored == value {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/nats-io/nkeys"
 
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
@@ -26,7 +26,7 @@ func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 	}
 	originalSecrets := map[string]string{}
 	for _, name := range names {
-		value, err := secret.Read(dir, name)
+		value, err := secretfile.Read(dir, name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		value, err := secret.Read(dir, name)
+		value, err := secretfile.Read(dir, name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,8 +23,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // Names of the files in the secrets directory. TLS is on if all three exist, and off if none does.
@@ -103,7 +103,7 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 func (f *Files) Reload() (changed bool, err error) {
 	var content [3]string
 	for i, name := range []string{CAFile, CertFile, KeyFile} {
-		content[i], err = secret.Read(f.dir, name)
+		content[i], err = secretfile.Read(f.dir, name)
 		if err != nil {
 			return false, err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // Options configure Run.
@@ -89,7 +89,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := state.WritePrometheusTargets(assignedPorts); err != nil {
 		return err
 	}
-	token, err := secret.Read(state.Path("secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(state.Path("secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // connectToQueue creates the queue's client, and starts connecting to the bus, which the queue nodes embed. It returns
@@ -28,7 +28,7 @@ func (a *App) connectToQueue(ctx context.Context) (token string, err error) {
 	}
 	var busSeedFile string
 	if options.Links.SecretsDir != "" {
-		token, err = secret.Read(options.Links.SecretsDir, "token-edge")
+		token, err = secretfile.Read(options.Links.SecretsDir, "token-edge")
 		if err != nil {
 			return "", err
 		}

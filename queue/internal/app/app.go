@@ -23,11 +23,11 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -229,7 +229,7 @@ func (a *App) readSecrets() error {
 	a.secrets = secrets{busKeys: map[natsserver.Role]string{}, tokens: map[string]string{}}
 	var errs []error
 	read := func(name string) string {
-		value, err := secret.Read(a.config.SecretsDir, name)
+		value, err := secretfile.Read(a.config.SecretsDir, name)
 		if err != nil && !slices.Contains(errs, err) { // without a directory, all secrets have the same error
 			errs = append(errs, err)
 		}
@@ -246,7 +246,7 @@ func (a *App) readSecrets() error {
 	if len(a.config.Members) > 1 {
 		a.secrets.routesPassword = read("routes.password")
 	} else {
-		a.secrets.routesPassword, _ = secret.Read(a.config.SecretsDir, "routes.password")
+		a.secrets.routesPassword, _ = secretfile.Read(a.config.SecretsDir, "routes.password")
 	}
 	return errors.Join(errs...)
 }

@@ -16,9 +16,9 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -47,7 +47,7 @@ type clusterClient struct {
 // newClient returns a client for inv, one run of a CLI command. The client calls the endpoints in --api, or
 // else the configured members and the local node.
 func (inv *invocation) newClient() (*clusterClient, error) {
-	token, err := secret.Read(inv.secretsDir, "token-queue")
+	token, err := secretfile.Read(inv.secretsDir, "token-queue")
 	const remedy = "set --secrets or QUEUE_SECRETS_DIR to the directory with the queue's token-queue"
 	switch {
 	case inv.secretsDir == "":

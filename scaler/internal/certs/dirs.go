@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 const (
@@ -144,11 +144,11 @@ func hasIntactFiles(caDir, role string) bool {
 		if filepath.Ext(entry.Name()) == ".new" {
 			continue
 		}
-		value, err := secret.Read(dir, entry.Name())
+		value, err := secretfile.Read(dir, entry.Name())
 		if err != nil {
 			return false
 		}
-		sharedValue, err := secret.Read(caDir, entry.Name())
+		sharedValue, err := secretfile.Read(caDir, entry.Name())
 		if err == nil && sharedValue != value {
 			return false
 		}

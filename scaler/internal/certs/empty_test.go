@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/certs"
-	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // A power loss can leave any file empty. The next run must repair it or name a remedy that works.
@@ -39,16 +39,16 @@ func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
 				t.Fatalf("after deleting %s: %v", path, err)
 			}
 		}
-		seed, err := secret.Read(filepath.Join(dir, "edge"), "bus-edge.seed")
+		seed, err := secretfile.Read(filepath.Join(dir, "edge"), "bus-edge.seed")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, other := range seedPaths {
-			if value, _ := secret.Read(filepath.Dir(other), "bus-edge.seed"); value != seed {
+			if value, _ := secretfile.Read(filepath.Dir(other), "bus-edge.seed"); value != seed {
 				t.Errorf("after %s was emptied, %s differs from the edge's seed", path, other)
 			}
 		}
-		if _, err := secret.Read(filepath.Join(dir, "edge"), "tls.key"); err != nil {
+		if _, err := secretfile.Read(filepath.Join(dir, "edge"), "tls.key"); err != nil {
 			t.Error(err)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // otherStackTimeout limits the wait for the supervisor of another stack.
@@ -140,7 +140,7 @@ func describePortHolder(ctx context.Context, port int, ownStateDir string) strin
 
 // findListeningFunction describes the function of another stack that has port in its SlimFaas/Listen, or returns "".
 func findListeningFunction(ctx context.Context, stateDir string, port int) string {
-	token, err := secret.Read(filepath.Join(stateDir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return ""
 	}

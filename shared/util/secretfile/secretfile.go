@@ -1,6 +1,6 @@
-// Package secret reads a program's keys and tokens from a directory with one file per value, so that no
+// Package secretfile reads a program's keys and tokens from a directory with one file per value, so that no
 // secret appears in arguments or in the environment.
-package secret
+package secretfile
 
 import (
 	"errors"
