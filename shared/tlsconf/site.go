@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/reload"
+	"github.com/slimfaas/slimfaas/shared/util/filepoll"
 )
 
 // PublicCertificate is the server certificate of a public listener, which does not ask clients for
@@ -73,7 +73,7 @@ func (s *PublicCertificate) Reload() (changed bool, err error) {
 // Run reloads the files every two seconds until ctx is done. It logs an error once, and keeps the previous
 // certificate.
 func (s *PublicCertificate) Run(ctx context.Context) error {
-	reload.Watch(ctx, func() error {
+	filepoll.Watch(ctx, func() error {
 		changed, err := s.Reload()
 		if changed {
 			leaf := s.current.Load().certificate.Leaf

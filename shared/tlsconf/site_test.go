@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/reload"
+	"github.com/slimfaas/slimfaas/shared/util/filepoll"
 )
 
 func writePublicCertificate(t *testing.T, a *Authority, dir string, names ...string) (certFile, keyFile string) {
@@ -60,12 +60,12 @@ func TestPublicCertificateReloadsValidFilesOnly(t *testing.T) {
 		if err := os.WriteFile(keyFile, []byte("half"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * reload.Interval)
+		time.Sleep(2 * filepoll.Interval)
 		if got := s.servedNames(t); got != "one.example" {
 			t.Errorf("with a broken key: %s", got)
 		}
 		writePublicCertificate(t, a, dir, "two.example")
-		time.Sleep(2 * reload.Interval)
+		time.Sleep(2 * filepoll.Interval)
 		if got := s.servedNames(t); got != "two.example" {
 			t.Errorf("after a change: %s", got)
 		}

@@ -23,7 +23,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/slimfaas/slimfaas/shared/reload"
+	"github.com/slimfaas/slimfaas/shared/util/filepoll"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
@@ -209,7 +209,7 @@ func isHexSHA256(text string) bool {
 
 // Run polls the file every two seconds until ctx is done.
 func (k *Keys) Run(ctx context.Context) error {
-	for notify.Sleep(ctx, reload.Interval) {
+	for notify.Sleep(ctx, filepoll.Interval) {
 		k.reload()
 	}
 	return nil

@@ -1,4 +1,4 @@
-package reload_test
+package filepoll_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/reload"
+	"github.com/slimfaas/slimfaas/shared/util/filepoll"
 )
 
 func TestWatchReportsRepeatedErrorOnce(t *testing.T) {
@@ -19,7 +19,7 @@ func TestWatchReportsRepeatedErrorOnce(t *testing.T) {
 		var reportedErrors []string
 		ctx, cancel := context.WithCancel(t.Context())
 		startedAt := time.Now()
-		reload.Watch(ctx, func() error {
+		filepoll.Watch(ctx, func() error {
 			calls++
 			if calls == len(results) {
 				cancel()
@@ -27,7 +27,7 @@ func TestWatchReportsRepeatedErrorOnce(t *testing.T) {
 			return results[calls-1]
 		}, func(err error) { reportedErrors = append(reportedErrors, err.Error()) })
 		if want := []string{"a", "b", "b"}; !slices.Equal(reportedErrors, want) || calls != len(results) ||
-			time.Since(startedAt) != time.Duration(len(results))*reload.Interval {
+			time.Since(startedAt) != time.Duration(len(results))*filepoll.Interval {
 			t.Errorf("reported %q after %d calls in %v", reportedErrors, calls, time.Since(startedAt))
 		}
 	})

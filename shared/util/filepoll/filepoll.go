@@ -1,5 +1,5 @@
-// Package reload polls files that may change while a program runs.
-package reload
+// Package filepoll polls files that may change while a program runs.
+package filepoll
 
 import (
 	"context"
