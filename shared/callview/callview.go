@@ -5,7 +5,7 @@ package callview
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -1,7 +1,7 @@
 package async
 
 import (
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

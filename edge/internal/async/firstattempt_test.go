@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

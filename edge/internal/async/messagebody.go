@@ -7,7 +7,7 @@ import (
 	"hash"
 	"hash/crc32"
 
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

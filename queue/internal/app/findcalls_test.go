@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 )
 
 // maxBatchCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log

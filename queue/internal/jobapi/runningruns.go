@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"

@@ -11,7 +11,7 @@ import (
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"

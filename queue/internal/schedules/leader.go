@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )

@@ -3,7 +3,7 @@ package callid_test
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/callid"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 )
 
 func TestParseElementID(t *testing.T) {
