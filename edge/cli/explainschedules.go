@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/api/callview"
 )
 
 // describeSchedules returns each scheduled call with its next time and its last result.

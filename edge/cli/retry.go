@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/api/callview"
 )
 
 // retryCalls makes the call with the ID target due now, or all calls of the function target that wait for a retry.

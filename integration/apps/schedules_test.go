@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/api/callview"
 )
 
 // scheduleSoon returns the annotation for a call that is due once, in 40 to 100 seconds.

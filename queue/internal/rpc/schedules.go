@@ -3,7 +3,7 @@ package rpc
 import (
 	"context"
 
-	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/api/callview"
 )
 
 // ListCallSchedules implements part of httpapi.Queue.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 

@@ -27,7 +27,7 @@ schemas:
       EarliestMessageId: On the routes of streams, null, or with 410 the ID of the oldest message that is left.
 
   CallStatus:
-    go: shared/callview.Status
+    go: shared/api/callview.Status
     text: The state of an async call. Times are in RFC 3339 format.
     enums: {State: [Waiting, Queued, Running, Succeeded, Dead, Cancelled]}
     fields:
@@ -49,7 +49,7 @@ schemas:
       WaitsForOrderingKey: Whether another call with the same ordering key has to finish first.
       Paused: Whether no attempt can start, because the function or one of its dependencies is paused.
   CallSummary:
-    go: shared/callview.Line
+    go: shared/api/callview.Line
     text: An async call in a list. Times are in RFC 3339 format.
     fields:
       Method: The request's method. For a finished call, it is empty unless an edge still has a record of an attempt.
@@ -91,29 +91,29 @@ schemas:
       Error: Why the attempt failed.
       Postponed: True if the function responded that it is busy.
   CancelResult:
-    go: shared/callview.CancelResult
+    go: shared/api/callview.CancelResult
     text: The result of cancelling calls.
     fields: {Cancelled: The number of calls that were cancelled.}
   PurgeResult:
-    go: shared/callview.PurgeResult
+    go: shared/api/callview.PurgeResult
     text: The result of deleting dead letters.
     fields: {Purged: The number of dead letters that were deleted.}
   RedriveResult:
-    go: shared/callview.RedriveResult
+    go: shared/api/callview.RedriveResult
     text: The result of retrying dead letters.
     fields: {Redriven: The number of calls that were queued again.}
   RetryResult:
-    go: shared/callview.RetryResult
+    go: shared/api/callview.RetryResult
     text: The result of retrying waiting calls.
     fields: {Retried: The number of calls that are now due.}
   DeadLetterCount:
-    go: shared/callview.DeadLetterCount
+    go: shared/api/callview.DeadLetterCount
     text: The number of dead letters of one function.
     fields:
       Function: The function's name.
       Dead: The number of calls that failed permanently.
   EventResult:
-    go: shared/callview.EventResult
+    go: shared/api/callview.EventResult
     text: The result of delivering an event to one replica.
     fields:
       Function: The subscribing function.

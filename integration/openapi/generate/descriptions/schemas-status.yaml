@@ -185,7 +185,7 @@ schemas:
       Holders: Up to 50 clients with open WebSockets, event streams or TCP connections, the oldest first.
       Schedules: The function's scheduled calls.
   CallSchedule:
-    go: shared/callview.Schedule
+    go: shared/api/callview.Schedule
     text: An entry of a function's `SlimFaas/Schedules`.
     fields:
       Schedule: The cron expression.
@@ -196,7 +196,7 @@ schemas:
       Problem: Why no call can be made now, or why the last result is unknown.
       Last: The latest call, if there was one.
   ScheduledCall:
-    go: shared/callview.ScheduledCall
+    go: shared/api/callview.ScheduledCall
     text: The latest call of a schedule. It is kept after the call's own status has expired.
     fields:
       Id: The ID of the async call.
