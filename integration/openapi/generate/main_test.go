@@ -33,7 +33,7 @@ func TestMismatchesBetweenCodeAndDescriptionsFailGeneration(t *testing.T) {
 		"field CallStatus.Gone is described, but": func(d *descriptions) {
 			d.Schemas["CallStatus"].Fields["Gone"] = "Removed."
 		},
-		"type shared/data.TableUsage has no description": func(d *descriptions) { delete(d.Schemas, "TableUsage") },
+		"type shared/api/data.TableUsage has no description": func(d *descriptions) { delete(d.Schemas, "TableUsage") },
 		"query parameter tail has no description": func(d *descriptions) {
 			delete(d.Parameters, "tail")
 			delete(d.Parameters, "messageTail")

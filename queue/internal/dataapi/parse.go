@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/util/digest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/api/data"
 )
 
 // maxLongPolls limits the requests that wait for a change.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/api/data"
 )
 
 // summarizeData serves GET /data, which reports the number and size of the values and files that users have

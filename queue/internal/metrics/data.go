@@ -5,7 +5,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -289,7 +289,7 @@ schemas:
       Why: What the run is waiting for, or its status in the orchestrator.
 
   DataItem:
-    go: shared/data.ListEntry
+    go: shared/api/data.ListEntry
     text: A value, hashset or file in a list.
     fields:
       id: The item's ID.
@@ -300,7 +300,7 @@ schemas:
       contentType: A file's content type. Only with `details=true`.
       fileName: A file's name, if the upload had one. Only with `details=true`.
   DataUsage:
-    go: shared/data.Summary
+    go: shared/api/data.Summary
     text: The usage of the data store.
     fields:
       Sets: Values and counters.
@@ -310,13 +310,13 @@ schemas:
       LimitBytes: The quota (`QUEUE_STORE_BYTES`), or less if the disk is nearly full.
       EndingSoon: The items that expire next.
   TableUsage:
-    go: shared/data.TableUsage
+    go: shared/api/data.TableUsage
     text: The usage of one kind of item.
     fields:
       Count: The number of items.
       Bytes: Their total size in bytes.
   ExpiringItem:
-    go: shared/data.ExpiringItem
+    go: shared/api/data.ExpiringItem
     text: An item that has a TTL.
     fields:
       Table: "`sets`, `hashsets` or `files`."
