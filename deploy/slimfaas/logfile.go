@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // copyLogFile copies the selected lines of a local stack's log file to w.

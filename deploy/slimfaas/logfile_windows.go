@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // copyLogFile fails, because the local stack does not run on Windows.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // CopyLogs implements cli.Platform. It calls kubectl or docker, or reads the files of a local stack.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 

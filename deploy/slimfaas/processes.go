@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

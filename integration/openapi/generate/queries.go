@@ -11,7 +11,7 @@ import (
 
 // handlerPackages are the packages that read the query of a request to the edge.
 var handlerPackages = []string{
-	"edge/internal/httpapi", "shared/logquery", "queue/internal/httpapi", "queue/internal/dataapi",
+	"edge/internal/httpapi", "shared/api/logquery", "queue/internal/httpapi", "queue/internal/dataapi",
 	"queue/internal/streamapi",
 	"edge/internal/httpapi/asyncapi", "edge/internal/httpapi/dataapi", "edge/internal/httpapi/eventapi",
 	"edge/internal/httpapi/jobapi", "edge/internal/httpapi/logapi", "edge/internal/httpapi/operatorapi",

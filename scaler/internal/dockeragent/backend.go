@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

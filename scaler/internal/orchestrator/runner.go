@@ -5,8 +5,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/logquery"
 )
 
 // Runner is implemented by orchestrators that can run jobs. A job is a configured task, and a run is one

@@ -7,7 +7,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

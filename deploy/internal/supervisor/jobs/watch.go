@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // WatchRuns implements agentapi.Runs. It subscribes to the state changes of all runs (executions of jobs).

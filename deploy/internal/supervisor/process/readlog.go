@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 const (

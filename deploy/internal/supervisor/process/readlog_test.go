@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 func newTestLog(t *testing.T) *logFile {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // A log holds a process's output unchanged. The times are in a second file, its time index, which has one

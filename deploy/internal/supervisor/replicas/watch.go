@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // Watch subscribes to the state changes of all functions and their replicas. The caller must call Unwatch.

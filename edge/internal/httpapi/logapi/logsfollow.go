@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"

@@ -12,7 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

@@ -27,8 +27,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

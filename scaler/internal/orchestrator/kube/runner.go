@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 // labelPriorAttempts is the number of attempts that a run had before its previous Job was deleted.

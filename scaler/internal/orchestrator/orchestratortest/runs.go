@@ -11,8 +11,8 @@ import (
 	"uuid"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/logquery"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

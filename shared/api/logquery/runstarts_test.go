@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/logquery"
+	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
 func TestOptionsAreParsedAndSurviveEveryHop(t *testing.T) {
