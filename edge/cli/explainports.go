@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 

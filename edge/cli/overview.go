@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/portview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"

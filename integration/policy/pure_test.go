@@ -18,7 +18,7 @@ var purePackages = []string{
 	"queue/internal/overdue", "queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
-	"shared/function", "shared/util/histogram", "scaler/agent/crashloop", "shared/portview", "shared/util/printable",
+	"shared/function", "shared/util/histogram", "scaler/agent/crashloop", "shared/api/portview", "shared/util/printable",
 	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/util/spelling", "shared/util/lazyregexp",
 	"shared/util/userinput",
 }

@@ -2,8 +2,8 @@ package procstatus
 
 import (
 	"github.com/slimfaas/slimfaas/shared/api/callview"
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/portview"
 )
 
 // Explanation gives the reasons for a function's replica count. It is the JSON response of GET

@@ -3,8 +3,8 @@ package procstatus
 import (
 	"strings"
 
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/portview"
 )
 
 // Overview is the response of GET /.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 )
 
 func TestDoctorListsExposedTCPPorts(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/portview"
+	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"

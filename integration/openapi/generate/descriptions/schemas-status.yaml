@@ -85,7 +85,7 @@ schemas:
       Detail: What the orchestrator reported.
       At: When the scaler noticed the failure, in Unix milliseconds.
   EdgePort:
-    go: shared/portview.Port
+    go: shared/api/portview.Port
     text: A port on the edges whose traffic goes to one function.
     fields:
       Port: The port on which the edges listen.
