@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -3,7 +3,7 @@ package grpcwire
 import (
 	"net/http"
 
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 )
 
 // Writer is the http.ResponseWriter of a gRPC call. It sends a problem as a Trailers-Only response. The protocol

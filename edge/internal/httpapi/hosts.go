@@ -8,8 +8,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
 // checkHostServesOwnRoutes reports whether the edge serves its own routes under the host name of a request that is

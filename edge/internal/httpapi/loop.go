@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 )
 
 // checkHops reports whether a request may pass the edge once more, and refuses a sync call that is in a loop.

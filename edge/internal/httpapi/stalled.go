@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 )
 
 // dispatchWithinStallBudget is dispatch for an HTTP/2 request that may stall. To its handler, an eviction looks

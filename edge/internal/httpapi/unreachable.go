@@ -5,7 +5,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 )
 
 // checkReachable refuses a call that no edge could deliver. An async one would keep the function awake for nothing.

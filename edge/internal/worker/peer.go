@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
-	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/api/problem"
 )
 
 // An edge relays a call to another edge as a request for /{worker ID}, with the method, header and body of

@@ -29,7 +29,7 @@ type problemScanner struct {
 func findProblemTypes(source *sourceTree, described map[string]problemDescription) (map[string]string, error) {
 	scanner := problemScanner{titles: map[string]string{}, constants: map[string]string{}}
 	// Package problem comes first because it defines the constants and the general titles.
-	for _, top := range []string{"shared/problem", "edge", "queue", "scaler", "shared"} {
+	for _, top := range []string{"shared/api/problem", "edge", "queue", "scaler", "shared"} {
 		err := fs.WalkDir(os.DirFS(source.root), top, func(dir string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.IsDir() {
 				return err

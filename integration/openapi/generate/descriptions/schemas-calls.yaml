@@ -1,7 +1,7 @@
 # The schemas of errors, async calls, events, jobs, data and workers.
 schemas:
   Problem:
-    # shared/problem builds this object as a map.
+    # shared/api/problem builds this object as a map.
     go: >-
       struct { Type string `json:"type"`; Title string `json:"title"`; Status int32 `json:"status"`;
       Detail string `json:"detail,omitempty"`; Outcome string `json:"outcome,omitempty"`;
