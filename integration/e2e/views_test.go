@@ -16,7 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 )
 
 // TestViews checks what the command line and the statistics show of jobs, streams, logs and waiting calls.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 )
 
 // TestStatisticsOfEarlierReleasesAreIntact reads the statistics in a fixture, and then adds to them. They are

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/heap"
-	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
 // Run serves until ctx is done or a component fails, and then shuts down in this order:

@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
-	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/util/histogram"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
-	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -458,7 +458,7 @@ schemas:
       Address: The edge's address.
 
   Period:
-    go: shared/stats.Period
+    go: shared/api/stats.Period
     text: The period that statistics cover.
     enums: {Range: [hour, week]}
     fields:
@@ -466,7 +466,7 @@ schemas:
       Now: The end of the period, in Unix milliseconds.
       Since: The time from which data exists, in Unix milliseconds.
   History:
-    go: shared/stats.History
+    go: shared/api/stats.History
     text: >-
       Statistics over time. Each array has one value per step, oldest first. Percentiles are estimates within 12%.
       They are 0 for a step without samples, and absent if the whole period has none.
@@ -487,7 +487,7 @@ schemas:
       WakeP95Ms: &coldStartP95 The 95th percentile of the duration of a cold start, in milliseconds.
       Total: The same figures for the whole period.
   HistoryTotals:
-    go: shared/stats.Totals
+    go: shared/api/stats.Totals
     text: Statistics for a whole period.
     fields:
       Calls: *calls
@@ -503,7 +503,7 @@ schemas:
       CallSamples: The number of calls that the percentiles cover.
       WakeSamples: The number of cold starts that the percentiles cover.
   Savings:
-    go: shared/stats.Savings
+    go: shared/api/stats.Savings
     text: An estimate of what scaling to zero has saved.
     fields:
       Text: A summary in one sentence.
@@ -513,7 +513,7 @@ schemas:
       Namespaces: The saving of each namespace.
       Functions: The saving of each function.
   Saving:
-    go: shared/stats.Saving
+    go: shared/api/stats.Saving
     text: >-
       The saving of a function or a group of functions. `Memory` and `Cores` are the average amounts saved, and are
       negative if more replicas ran than the baseline.
@@ -527,7 +527,7 @@ schemas:
       ReplicaMemory: The memory of one replica, in bytes. 0 for a group.
       ReplicaCores: The CPU cores of one replica. 0 for a group.
   ResourceUsage:
-    go: shared/stats.Resources
+    go: shared/api/stats.Resources
     text: An amount of memory and CPU.
     fields:
       Memory: Memory in bytes.
