@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/api/streams"
 )
 
 // responseWriter wraps the HTTP server's writer for every request. It records the response's status and size

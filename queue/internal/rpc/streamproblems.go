@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	streamfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
-	"github.com/slimfaas/slimfaas/shared/streams"
+	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	api "github.com/slimfaas/slimfaas/shared/streams"
+	api "github.com/slimfaas/slimfaas/shared/api/streams"
 )
 
 func invalidPagination(detail string) error {

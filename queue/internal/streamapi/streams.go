@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	api "github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
-	api "github.com/slimfaas/slimfaas/shared/streams"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 func TestExplainFindsTheStreamOfTheFunctionsNamespace(t *testing.T) {

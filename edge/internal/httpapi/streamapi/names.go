@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/environment"
-	"github.com/slimfaas/slimfaas/shared/streams"
 )
 
 // addressStream prepares a request for the queue's leader, which knows the streams and so resolves their names. If ok

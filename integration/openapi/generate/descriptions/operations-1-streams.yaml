@@ -198,13 +198,13 @@ sections:
 
 schemas:
   PublishedMessage:
-    go: shared/streams.Published
+    go: shared/api/streams.Published
     text: A stored message.
     fields:
       Stream: The stream's name.
       MessageId: The stream's generation, an underscore, and the message's number with 20 digits.
   StreamSnapshot:
-    go: shared/streams.Snapshot
+    go: shared/api/streams.Snapshot
     text: When a response was read from the queue's state.
     fields:
       CapturedAt: &capturedAt When the response was read from the queue's state, in RFC 3339 format.
@@ -226,7 +226,7 @@ schemas:
     text: One page of subscriptions.
     fields: *page
   Stream:
-    go: shared/streams.Stream
+    go: shared/api/streams.Stream
     text: A stream. The times and message IDs are null while it has no messages.
     enums: {Visibility: [Public, Private], Availability: [Available]}
     fields:
@@ -253,13 +253,13 @@ schemas:
         `details=true`, for operators and callers that are internal to all namespaces.
       SimilarName: For an unread stream, a stream with a similar name that the publisher may have meant.
   StreamRefusal:
-    go: shared/streams.Refusal
+    go: shared/api/streams.Refusal
     text: A function that asks for a stream but is not subscribed to it.
     fields:
       Function: The function's name.
       Reason: Why it was refused, and what to do.
   StreamMessage:
-    go: shared/streams.Message
+    go: shared/api/streams.Message
     text: A message, without its body.
     fields:
       Id: The message's ID.
@@ -268,7 +268,7 @@ schemas:
       PayloadSize: The size of the body in bytes.
       Preview: Up to 1 KiB of the body, or empty if that is not text. Only with `peek=true`.
   Subscription:
-    go: shared/streams.Subscription
+    go: shared/api/streams.Subscription
     text: A function's position in a stream.
     fields:
       Stream: The stream's name.
