@@ -18,7 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // missingLogMessage is what the kubelet sends in place of the log of a container that it has removed.
@@ -133,7 +133,7 @@ func isLogGone(err error) bool {
 // listPods returns the pods of a function.
 func (l podLogs) listPods(ctx context.Context, name string) ([]pod, error) {
 	var status cli.Function
-	var explanation procstatus.Explanation
+	var explanation statusview.Explanation
 	if err := l.edge.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, &status); err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // clusterCommand returns the `cluster` command, which lists the processes of an installation: the queue
@@ -41,7 +41,7 @@ state, and the leading scaler, which sets replica counts.`,
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			var cluster procstatus.Cluster
+			var cluster statusview.Cluster
 			if err := json.Unmarshal(resp, &cluster); err != nil {
 				return fmt.Errorf("decoding the cluster status: %w", err)
 			}

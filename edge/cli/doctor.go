@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // doctorPath is the URL path for the checks.
@@ -25,7 +25,7 @@ const (
 )
 
 // doctorResponse is the response to a GET of doctorPath.
-type doctorResponse procstatus.Overview
+type doctorResponse statusview.Overview
 
 // doctorReport is the output of `doctor --json`.
 type doctorReport struct {

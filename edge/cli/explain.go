@@ -12,12 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // explanation is the response of /explain, with the methods that print it.
-type explanation procstatus.Explanation
+type explanation statusview.Explanation
 
 // sleepsInMs returns the time until an idle function scales to zero. The result is not positive if that is
 // not expected.

@@ -5,11 +5,11 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/api/portview"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // describePort returns the port with its target, its callers and its options, and says so if an edge lacks it.
-func describePort(p procstatus.PortStatus) string {
+func describePort(p statusview.PortStatus) string {
 	head := p.String()
 	if p.Service != "" {
 		head = fmt.Sprintf("Service %s (edge port %d)", head, p.Port.Port)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
@@ -33,7 +33,7 @@ func (cs commandSet) listHostsCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var hosts []procstatus.ReservedHost
+			var hosts []statusview.ReservedHost
 			received := receivedJSON{target: &hosts}
 			err := e.DoJSON(ctx, http.MethodGet, "/hosts", nil, &received)
 			switch {
@@ -67,7 +67,7 @@ Remove the name from your reverse proxy first.`,
 		Args:    ArgsBetween(1, 1, "specify a host name or wildcard, such as wiki.example.com or '*.example.com'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var released procstatus.ReservedHost
+				var released statusview.ReservedHost
 				err := e.DoJSON(ctx, http.MethodDelete, "/hosts/"+url.PathEscape(args[0]), nil, &released)
 				if err != nil {
 					return err

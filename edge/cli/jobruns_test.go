@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 func TestListOfRunsSaysWhatItLeavesOut(t *testing.T) {
@@ -21,9 +21,9 @@ func TestListOfRunsSaysWhatItLeavesOut(t *testing.T) {
 		{job.ListedRuns, 0, "Only the newest 1000 started runs are listed.\n"},
 		{1, job.ListedRuns, "Only the next 1000 queued runs are listed.\n"},
 	} {
-		var runs []procstatus.ListedRun
+		var runs []statusview.ListedRun
 		for position := -c.started; position < c.queued; position++ {
-			runs = append(runs, procstatus.ListedRun{PositionInQueue: position})
+			runs = append(runs, statusview.ListedRun{PositionInQueue: position})
 		}
 		edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_ = json.NewEncoder(w).Encode(runs)

@@ -9,15 +9,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // printJobExplanation prints the response of /explain/job, after addJobHistory.
 func printJobExplanation(out io.Writer, resp []byte, suggest wire.Suggester) error {
-	var result procstatus.JobExplanation
+	var result statusview.JobExplanation
 	var history jobStatus
 	if err := cmp.Or(json.Unmarshal(resp, &result), json.Unmarshal(resp, &history)); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
@@ -72,7 +72,7 @@ func jobRows(resp []byte) ([][]string, error) {
 
 // runRows converts a JSON list of a job's runs to table rows, starting with a header.
 func runRows(resp []byte) ([][]string, error) {
-	var runs []procstatus.ListedRun
+	var runs []statusview.ListedRun
 	err := json.Unmarshal(resp, &runs)
 	rows := [][]string{{"ID", "STATE", "CREATED", "STARTED", "DURATION", "REASON"}}
 	for _, run := range runs {
@@ -90,7 +90,7 @@ func runRows(resp []byte) ([][]string, error) {
 
 // noteOmittedRuns says so if the list of a job's runs has reached one of its limits.
 func noteOmittedRuns(w io.Writer, resp []byte) {
-	var runs []procstatus.ListedRun
+	var runs []statusview.ListedRun
 	_ = json.Unmarshal(resp, &runs) // runRows reports the error
 	queuedCount := 0
 	for _, run := range runs {

@@ -9,14 +9,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // These types add descriptions for users to the parts of /jobs/status.
 type (
-	jobStatus   procstatus.JobStatus
-	jobSchedule procstatus.JobSchedule
+	jobStatus   statusview.JobStatus
+	jobSchedule statusview.JobSchedule
 	jobRun      job.Status
 )
 

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // liveIdleTimeout is how long the /live stream may be silent. A healthy edge sends a message every second.
@@ -26,13 +26,13 @@ var errStreamIdle = errors.New("the edge stopped sending updates")
 // stream that feeds the dashboard. It is immutable.
 type liveState struct {
 	NowUnixMs int64
-	System    *procstatus.System
+	System    *statusview.System
 	Issues    []function.Issue
-	Functions []procstatus.FunctionRow
+	Functions []statusview.FunctionRow
 }
 
 // apply returns a copy of s with update merged in.
-func (s liveState) apply(update procstatus.SnapshotDelta) liveState {
+func (s liveState) apply(update statusview.SnapshotDelta) liveState {
 	s.NowUnixMs, s.System = update.NowUnixMs, cmp.Or(update.System, s.System)
 	if update.Issues != nil {
 		s.Issues = update.Issues
@@ -44,7 +44,7 @@ func (s liveState) apply(update procstatus.SnapshotDelta) liveState {
 	for _, f := range update.ChangedFunctions {
 		isOutdated[f.Name] = true
 	}
-	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f procstatus.FunctionRow) bool {
+	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f statusview.FunctionRow) bool {
 		return isOutdated[f.Name]
 	})
 	s.Functions = append(s.Functions, update.ChangedFunctions...)
@@ -83,7 +83,7 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 		if !ok {
 			continue
 		}
-		var update procstatus.SnapshotDelta
+		var update statusview.SnapshotDelta
 		if err := json.Unmarshal(data, &update); err != nil {
 			return fmt.Errorf("unexpected response from %s (is it a SlimFaas edge?): %w", e.url, err)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -202,7 +202,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	}
 	jobPath := "/job/" + url.PathEscape(opts.Name)
 	if opts.Run == "" {
-		var runs []procstatus.ListedRun
+		var runs []statusview.ListedRun
 		err := e.DoJSON(ctx, http.MethodGet, jobPath, nil, &runs)
 		var respErr *responseError
 		switch {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
@@ -37,7 +37,7 @@ If no other project has such a service, the next one to appear gets the name.`,
 	to := c.Flags().String("to", "", "the `project` that gets the name, if several have such a service")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var released procstatus.NameRelease
+			var released statusview.NameRelease
 			path := "/names/" + url.PathEscape(args[0]) + "?to=" + url.QueryEscape(*to)
 			if err := e.DoJSON(ctx, http.MethodDelete, path, nil, &released); err != nil {
 				return err

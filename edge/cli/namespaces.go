@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/progress"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
@@ -34,7 +34,7 @@ func (cs commandSet) listNamespacesCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var list []procstatus.Namespace
+			var list []statusview.Namespace
 			received := receivedJSON{target: &list}
 			err := e.DoJSON(ctx, http.MethodGet, "/namespaces", nil, &received)
 			switch {
@@ -64,7 +64,7 @@ A preview is erased without this command, once its Namespace is deleted.`,
 		Args:    ArgsBetween(1, 1, "missing namespace; "+cs.command("namespaces")+" lists the namespaces"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var erased procstatus.Namespace
+				var erased statusview.Namespace
 				err := e.DoJSON(ctx, http.MethodDelete, "/namespaces/"+url.PathEscape(args[0]), nil, &erased)
 				if err != nil {
 					return err
@@ -76,7 +76,7 @@ A preview is erased without this command, once its Namespace is deleted.`,
 	}
 }
 
-func printNamespaces(out io.Writer, list ...procstatus.Namespace) error {
+func printNamespaces(out io.Writer, list ...statusview.Namespace) error {
 	rows := [][]string{{
 		"NAMESPACE", "PREVIEW", "FUNCTIONS", "JOBS", "CALLS", "DEAD", "STREAMS", "DATA", "SCHEDULES", "RUNS", "WORKERS",
 		"OVERRIDES",

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/api/portview"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -34,7 +34,7 @@ const (
 
 // overview is the response to a GET of overviewPath.
 type overview struct {
-	procstatus.Overview
+	statusview.Overview
 	// Functions replaces the embedded list, in order to keep the text of each entry.
 	Functions []listedFunction `json:"Functions"`
 
@@ -43,7 +43,7 @@ type overview struct {
 
 // listedFunction is an entry of an overview.
 type listedFunction struct {
-	procstatus.ListedFunction
+	statusview.ListedFunction
 
 	raw json.RawMessage // the entry as the edge sent it
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
@@ -39,7 +39,7 @@ func (e *Edge) describeQueuedRun(ctx context.Context, name, id string) string {
 	if err := e.DoJSON(ctx, http.MethodGet, path+"/"+id, nil, &run); err != nil || run.State != "Queued" {
 		return ""
 	}
-	var explained procstatus.JobExplanation
+	var explained statusview.JobExplanation
 	_ = e.DoJSON(ctx, http.MethodGet, "/explain"+path, nil, &explained) // fails unless the user is an operator
 	text, subject := "The run has not started yet", "job/"+name
 	for _, listed := range explained.Runs {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
@@ -82,7 +82,7 @@ func (e *Edge) followRestart(
 ) error {
 	expectsResult := state.Restart != nil // false if there was nothing to restart
 	start := restartProgress{out: c.ErrOrStderr(), countSince: time.Now()}
-	for state.Restarting || (state.Restart != nil && state.Restart.State == procstatus.RestartRunning) {
+	for state.Restarting || (state.Restart != nil && state.Restart.State == statusview.RestartRunning) {
 		drain.print(state)
 		start.print(state.Restart)
 		if !notify.Sleep(ctx, restartPollInterval) {
@@ -100,7 +100,7 @@ func (e *Edge) followRestart(
 		return fmt.Errorf("another scaler has taken over, and not all replicas of %s are ready; run %s",
 			name, e.Suggest.Command("explain", name))
 	case result == nil:
-	case result.State != procstatus.RestartSucceeded:
+	case result.State != statusview.RestartSucceeded:
 		return restartError(name, result, e.Suggest)
 	case result.Wanted == 0:
 		fmt.Fprintln(c.ErrOrStderr(), "it was scaled to zero meanwhile, so new replicas start at its next wake")
@@ -109,7 +109,7 @@ func (e *Edge) followRestart(
 	return nil
 }
 
-func restartError(name string, result *procstatus.Restart, suggest wire.Suggester) error {
+func restartError(name string, result *statusview.Restart, suggest wire.Suggester) error {
 	remaining := ""
 	if result.OldReady > 0 {
 		remaining = "; it is still served by " + pluralize(result.OldReady, "old replica")
@@ -127,7 +127,7 @@ type restartProgress struct {
 }
 
 // print writes what is new in restart, which may be nil.
-func (p *restartProgress) print(restart *procstatus.Restart) {
+func (p *restartProgress) print(restart *statusview.Restart) {
 	if restart == nil {
 		return
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
@@ -114,7 +114,7 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 // It is best effort, and an external caller gets no reason.
 func (e *Edge) fetchPublishedState(ctx context.Context, name string) (state sleepState) {
 	var status Function // has the name under which the function is listed
-	var list procstatus.Overview
+	var list statusview.Overview
 	if e.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, &status) != nil ||
 		e.DoJSON(ctx, http.MethodGet, "/", nil, &list) != nil {
 		return state

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -19,7 +19,7 @@ func TestTopFitsEveryWindow(t *testing.T) {
 	frame.Issues = []function.Issue{{Text: "f99 crashes.", Reason: strings.Repeat("größer \x1b[2J\n", 99)}}
 	for i := range 100 {
 		frame.Functions = append(frame.Functions,
-			procstatus.FunctionRow{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Reason})
+			statusview.FunctionRow{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Reason})
 	}
 	frame.Functions[99].IssueText = "f99 crashes."
 	for _, size := range [][2]int{{1, 1}, {5, 3}, {40, 10}, {80, 24}, {300, 200}} {
@@ -72,7 +72,7 @@ func TestTopShowsCausesAndAnnotationWarnings(t *testing.T) {
 	t.Parallel()
 	var frame topFrame
 	frame.Issues = []function.Issue{}
-	frame.Functions = []procstatus.FunctionRow{
+	frame.Functions = []statusview.FunctionRow{
 		{Name: "a", Warning: "unknown annotation"}, {Name: "b", IssueText: "b is not ready.", Reason: "wrong port"},
 	}
 	screen := fmt.Sprint(frame.render(120, 24))

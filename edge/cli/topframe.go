@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
@@ -87,17 +87,17 @@ func (frame topFrame) summaryLines() []styledLine {
 }
 
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
-func (frame topFrame) sortedFunctions() []procstatus.FunctionRow {
-	rank := func(f procstatus.FunctionRow) int {
+func (frame topFrame) sortedFunctions() []statusview.FunctionRow {
+	rank := func(f statusview.FunctionRow) int {
 		// The rank is the index of the first condition that holds.
 		return slices.Index([]bool{f.IssueText != "" || f.Warning != "", f.State != "Asleep", true}, true)
 	}
-	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b procstatus.FunctionRow) int {
+	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b statusview.FunctionRow) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-func (frame topFrame) renderTable(visibleFunctions []procstatus.FunctionRow, width int) (lines []styledLine) {
+func (frame topFrame) renderTable(visibleFunctions []statusview.FunctionRow, width int) (lines []styledLine) {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
 	for _, f := range visibleFunctions {
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), f.Reason)

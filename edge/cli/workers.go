@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
@@ -36,7 +36,7 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var registrations []procstatus.WorkerName
+			var registrations []statusview.WorkerName
 			received := receivedJSON{target: &registrations}
 			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &received)
 			switch {
@@ -77,7 +77,7 @@ A name stays while it has connected workers, pending async calls or dead letters
 		Args:    ArgsBetween(1, 1, "specify a worker name or pattern, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var result procstatus.DeletedWorkerNames
+				var result statusview.DeletedWorkerNames
 				err := e.DoJSON(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
 				if err != nil {
 					return err

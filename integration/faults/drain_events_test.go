@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // A replica gets events while a WebSocket delays its stop, and then finishes the last one.
@@ -94,7 +94,7 @@ func awaitDrainWaitingFor(c *cluster.Cluster, function, want string) {
 		if err != nil {
 			return err
 		}
-		var e procstatus.Explanation
+		var e statusview.Explanation
 		if json.Unmarshal(body, &e) != nil || !strings.Contains(strings.Join(e.WaitingFor, " "), want) {
 			return fmt.Errorf("the explanation is %s", body)
 		}

@@ -29,8 +29,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -94,7 +94,7 @@ type idle struct{}
 
 func (idle) Wake(*replica.Function)                                   {}
 func (idle) IssuesFor(context.Context, string) ([]health.Issue, bool) { return nil, true }
-func (idle) Summaries() map[string]procstatus.FunctionSummary         { return nil }
+func (idle) Summaries() map[string]statusview.FunctionSummary         { return nil }
 func (idle) Subscribe(context.Context, func([]byte) error) error      { return nil }
 func (idle) Read(context.Context) (map[string]uint64, error)          { return map[string]uint64{}, nil }
 

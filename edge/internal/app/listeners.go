@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -156,9 +156,9 @@ func (a *App) newWorkerServer(publicOptions serve.Options) *serve.Server {
 }
 
 // publicListener returns the address at which users reach the public listener.
-func (a *App) publicListener() procstatus.Address {
+func (a *App) publicListener() statusview.Address {
 	listen := &a.options.Listen
-	return procstatus.Address{
+	return statusview.Address{
 		Port:        published.Parse(listen.PublishedPorts)[listen.publicPort()],
 		TLS:         a.files.publicCert != nil,
 		BehindProxy: len(a.options.Access.TrustedProxies) > 0,

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/nc"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -47,7 +47,7 @@ type StatusSources struct {
 
 // ProcessStatus returns what this edge reports to `slimfaas doctor`.
 func (e *Edge) ProcessStatus() *wire.ProcessStatus {
-	status := procstatus.New(e.Name, e.Status.TLSFiles, e.Status.PublicCert)
+	status := statusview.New(e.Name, e.Status.TLSFiles, e.Status.PublicCert)
 	status.Access = proto.CloneOf(e.Status.Access)
 	status.Access.ProxyNames = e.Status.ProxyResolver.Status()
 	status.Access.UntrustedProxy = e.Status.API.UntrustedProxy()

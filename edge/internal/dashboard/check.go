@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -32,7 +32,7 @@ type HealthChecker struct {
 	mu        sync.Mutex // guards the fields below
 	issues    []health.Issue
 	input     health.Input // from which issues were found
-	summaries map[string]procstatus.FunctionSummary
+	summaries map[string]statusview.FunctionSummary
 	checkedAt time.Time
 	checkDone chan struct{} // closed when the running check ends; nil if none is running
 }

@@ -5,16 +5,16 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 type (
 	// State summarizes the state of a function.
-	State = procstatus.State
+	State = statusview.State
 	// FunctionRow is one row of the dashboard's table.
-	FunctionRow = procstatus.FunctionRow
+	FunctionRow = statusview.FunctionRow
 	// System describes the installation as a whole.
-	System = procstatus.System
+	System = statusview.System
 )
 
 // The states, starting with those that need attention.
@@ -44,7 +44,7 @@ type Snapshot struct {
 }
 
 // diff returns the changes since an earlier snapshot. changed is false if only the time differs.
-func (s Snapshot) diff(earlier Snapshot) (delta procstatus.SnapshotDelta, changed bool) {
+func (s Snapshot) diff(earlier Snapshot) (delta statusview.SnapshotDelta, changed bool) {
 	delta.NowUnixMs = s.NowUnixMs
 	if s.System != earlier.System {
 		delta.System = &s.System

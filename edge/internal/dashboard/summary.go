@@ -3,22 +3,22 @@ package dashboard
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // summarize returns the summaries that are not empty, by function name. Unlike the dashboard, it predicts the
 // sleep time right after a call too, because a list that is printed once cannot flicker.
-func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]procstatus.FunctionSummary {
-	summaries, isIdle := map[string]procstatus.FunctionSummary{}, map[string]bool{}
+func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]statusview.FunctionSummary {
+	summaries, isIdle := map[string]statusview.FunctionSummary{}, map[string]bool{}
 	for i := range rows {
 		row := &rows[i]
-		summary := procstatus.FunctionSummary{
+		summary := statusview.FunctionSummary{
 			DeadLetters: row.DeadLetters,
 			Connections: row.Connections,
 			Warning:     row.Warning,
 		}
 		summary.BlockedCalls = row.BlockedCalls
-		if summary != (procstatus.FunctionSummary{}) {
+		if summary != (statusview.FunctionSummary{}) {
 			summaries[row.Name] = summary
 		}
 		if row.State == Ready && row.IsIdle && row.QueuedCalls == 0 {
@@ -42,7 +42,7 @@ func (c *Collector) summarize(rows []FunctionRow, now time.Time) map[string]proc
 }
 
 // Summaries returns the summaries from the latest check, by function name. The caller must not modify them.
-func (c *HealthChecker) Summaries() map[string]procstatus.FunctionSummary {
+func (c *HealthChecker) Summaries() map[string]statusview.FunctionSummary {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.summaries

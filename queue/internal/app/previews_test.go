@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -67,19 +67,19 @@ func (q previewQueue) erase(previews []*wire.Preview) {
 }
 
 // stored returns a namespace's entry in GET /namespaces, which has only its name if it is not listed.
-func (q previewQueue) stored(namespace string) procstatus.Namespace {
+func (q previewQueue) stored(namespace string) statusview.Namespace {
 	q.t.Helper()
-	var list []procstatus.Namespace
+	var list []statusview.Namespace
 	if err := json.Unmarshal([]byte(q.expectOperatorResponse("GET /namespaces", "", "", 200, "")), &list); err != nil {
 		q.t.Fatal(err)
 	}
-	if i := slices.IndexFunc(list, func(n procstatus.Namespace) bool { return n.Name == namespace }); i >= 0 {
+	if i := slices.IndexFunc(list, func(n statusview.Namespace) bool { return n.Name == namespace }); i >= 0 {
 		return list[i]
 	}
-	return procstatus.Namespace{Name: namespace}
+	return statusview.Namespace{Name: namespace}
 }
 
-func (q previewQueue) expectStored(want procstatus.Namespace) {
+func (q previewQueue) expectStored(want statusview.Namespace) {
 	q.t.Helper()
 	if got := q.stored(want.Name); got != want {
 		q.t.Errorf("stored = %+v, want %+v", got, want)
@@ -158,7 +158,7 @@ func (q previewQueue) scheduleCall(workload string) {
 }
 
 // storeEverything gives a namespace with the function api and the job seed one of each thing that can be stored.
-func (q previewQueue) storeEverything(namespace string) procstatus.Namespace {
+func (q previewQueue) storeEverything(namespace string) statusview.Namespace {
 	q.t.Helper()
 	api := "api." + namespace
 	q.expectDelivery(q.submitWorkloadCall(api, api), api, api, 500) // a dead letter
@@ -177,7 +177,7 @@ func (q previewQueue) storeEverything(namespace string) procstatus.Namespace {
 	jobs.change(jobs.scaler, &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: begun, Epoch: 1}}})
 	jobs.submit(&wire.JobSubmit{Id: newID(), Job: "seed." + namespace})
 	jobs.putSchedule("seed."+namespace, newID(), nil)
-	want := procstatus.Namespace{
+	want := statusview.Namespace{
 		Name:        namespace,
 		Functions:   1,
 		Jobs:        1,
@@ -219,7 +219,7 @@ func TestErasingAPreviewLeavesProductionWhole(t *testing.T) {
 
 				q.change(&wire.ChangePreviewsRequest{Add: previewsOf("pr-7", "uid-1")})
 				q.erase(previewsOf("pr-7", "uid-1"))
-				q.expectStored(procstatus.Namespace{Name: "pr-7"})
+				q.expectStored(statusview.Namespace{Name: "pr-7"})
 				q.expectStored(production)
 				alerting := regexp.MustCompile(`(oldest_due_seconds|dead_letters|lost_total|overdue_seconds)\{.*pr-7.*\} [1-9].*`)
 				if got := alerting.FindAllString(q.leader.scrapeMetrics(t), -1); got != nil {
@@ -262,7 +262,7 @@ func TestErasureSparesWhatOnlyLooksLikeThePreviews(t *testing.T) {
 		q.submitCall(q.client, "pdf@pr-7")
 		q.writeValue("pr-70", "seeded", "")
 		q.writeValue("", "pr-7", "")
-		before := []procstatus.Namespace{q.stored("prod"), q.stored("pr-70"), q.stored("own")}
+		before := []statusview.Namespace{q.stored("prod"), q.stored("pr-70"), q.stored("own")}
 		if before[0].Calls != 2 {
 			t.Fatalf("calls of prod = %d, want 2", before[0].Calls)
 		}
@@ -270,7 +270,7 @@ func TestErasureSparesWhatOnlyLooksLikeThePreviews(t *testing.T) {
 		q.change(&wire.ChangePreviewsRequest{Add: previews})
 		q.erase(previews)
 		before[2].IsPreview = true
-		for _, want := range append(before, procstatus.Namespace{Name: "pr-7"}) {
+		for _, want := range append(before, statusview.Namespace{Name: "pr-7"}) {
 			q.expectStored(want)
 		}
 	})
@@ -297,7 +297,7 @@ func TestSuccessorThatWasAlreadyServedKeepsEverything(t *testing.T) {
 				q.change(&wire.ChangePreviewsRequest{Add: previews})
 				previews[0].SuccessorCreatedUnixMs = time.Now().Add(-time.Hour).UnixMilli()
 				q.erase(previews)
-				q.expectStored(procstatus.Namespace{Name: "demo", DataItems: test.wantItems, DataBytes: uint64(test.wantItems)})
+				q.expectStored(statusview.Namespace{Name: "demo", DataItems: test.wantItems, DataBytes: uint64(test.wantItems)})
 			})
 		})
 	}
@@ -363,7 +363,7 @@ func TestNextLeaderErasesALargePreview(t *testing.T) {
 		q.change(&wire.ChangePreviewsRequest{Erase: previewsOf("pr-7", "uid-1")})
 		q.stopNode(q.leader)
 		q.erase(previewsOf("pr-7", "uid-1"))
-		q.expectStored(procstatus.Namespace{Name: "pr-7"})
+		q.expectStored(statusview.Namespace{Name: "pr-7"})
 	})
 }
 

@@ -4,13 +4,13 @@ import (
 	"cmp"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // processStatus returns what this node reports to `slimfaas doctor`.
 func (a *App) processStatus() *wire.ProcessStatus {
-	status := procstatus.New(a.config.Name, a.tlsFiles, nil)
+	status := statusview.New(a.config.Name, a.tlsFiles, nil)
 	usage := a.node.DiskStatus()
 	status.Disk = &wire.DiskStatus{
 		UsedPercent:     usage.UsedPercent,

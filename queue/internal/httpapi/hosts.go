@@ -7,17 +7,17 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/hosts"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func describeHost(r hosts.Reservation) procstatus.ReservedHost {
-	return procstatus.ReservedHost{Host: r.Host, Function: r.Function, State: string(r.State())}
+func describeHost(r hosts.Reservation) statusview.ReservedHost {
+	return statusview.ReservedHost{Host: r.Host, Function: r.Function, State: string(r.State())}
 }
 
 func (r request) listHosts(ctx context.Context) (any, error) {
-	list := []procstatus.ReservedHost{}
+	list := []statusview.ReservedHost{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for _, reservation := range hosts.List(m) {
 			list = append(list, describeHost(reservation))

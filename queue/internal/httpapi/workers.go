@@ -9,19 +9,19 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
 // any suffix.
-func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, error) {
+func (r request) findWorkerNames(ctx context.Context) ([]statusview.WorkerName, error) {
 	// r.function is the {name} in the request's path. An empty one matches all names.
 	prefix, isWildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
 		return nil, badRequest("A wildcard is allowed only at the end of a name, as in reports-*.")
 	}
-	names := []procstatus.WorkerName{}
+	names := []statusview.WorkerName{}
 	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*workerfsm.State](m)
 		for entry := range state.Functions() {
@@ -30,7 +30,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, 
 				continue
 			}
 			if name == prefix || (isWildcard && strings.HasPrefix(name, prefix)) {
-				names = append(names, procstatus.WorkerName{
+				names = append(names, statusview.WorkerName{
 					Name:             name,
 					QuotaOwner:       workerfsm.QuotaOwner(entry.Record),
 					ConnectedWorkers: entry.WorkerCount,
@@ -39,7 +39,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]procstatus.WorkerName, 
 			}
 		}
 	})
-	slices.SortFunc(names, func(a, b procstatus.WorkerName) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(names, func(a, b statusview.WorkerName) int { return cmp.Compare(a.Name, b.Name) })
 	return names, err
 }
 
@@ -73,7 +73,7 @@ func (r request) deleteWorkerNames(ctx context.Context) (any, error) {
 			toDelete = append(toDelete, name.Name)
 		}
 	}
-	return procstatus.DeletedWorkerNames{
+	return statusview.DeletedWorkerNames{
 		Deleted: len(toDelete),
 		Kept:    len(names) - len(toDelete),
 	}, r.DeleteWorkerNames(ctx, toDelete)

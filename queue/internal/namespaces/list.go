@@ -7,23 +7,23 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // inventory counts by namespace. The entry "" collects what has no owner.
-type inventory map[string]*procstatus.Namespace
+type inventory map[string]*statusview.Namespace
 
-func (all inventory) of(namespace string) *procstatus.Namespace {
+func (all inventory) of(namespace string) *statusview.Namespace {
 	if all[namespace] == nil {
-		all[namespace] = &procstatus.Namespace{Name: namespace}
+		all[namespace] = &statusview.Namespace{Name: namespace}
 	}
 	return all[namespace]
 }
 
 // list returns the namespaces that have a function, a job or anything stored, sorted by name. It counts at most
 // maxDataItems items of each.
-func (v *view) list(maxDataItems int) []procstatus.Namespace {
+func (v *view) list(maxDataItems int) []statusview.Namespace {
 	all := inventory{}
 	v.countFunctions(all)
 	v.countJobs(all)
@@ -36,9 +36,9 @@ func (v *view) list(maxDataItems int) []procstatus.Namespace {
 			all.of(v.ownerOfOverride(override.Function)).Overrides++
 		}
 	}
-	list := []procstatus.Namespace{}
+	list := []statusview.Namespace{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if name != "" && *all[name] != (procstatus.Namespace{Name: name}) {
+		if name != "" && *all[name] != (statusview.Namespace{Name: name}) {
 			list = append(list, *all[name])
 		}
 	}

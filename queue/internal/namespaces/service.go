@@ -21,8 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/table"
 )
 
@@ -78,7 +78,7 @@ func (s *Service) read(read func(*view)) {
 }
 
 // List returns the namespaces that have a function, a job or anything stored, sorted by name.
-func (s *Service) List(ctx context.Context) (list []procstatus.Namespace, err error) {
+func (s *Service) List(ctx context.Context) (list []statusview.Namespace, err error) {
 	if err := s.node.ReadBarrier(ctx); err != nil {
 		return nil, err
 	}
@@ -107,14 +107,14 @@ func (s *Service) Leftovers() (names []string) {
 }
 
 // Remove erases a namespace on an operator's request, and returns what it had stored.
-func (s *Service) Remove(ctx context.Context, namespace string) (procstatus.Namespace, error) {
+func (s *Service) Remove(ctx context.Context, namespace string) (statusview.Namespace, error) {
 	list, err := s.List(ctx)
 	if err != nil {
-		return procstatus.Namespace{}, err
+		return statusview.Namespace{}, err
 	}
-	i := slices.IndexFunc(list, func(n procstatus.Namespace) bool { return n.Name == namespace })
+	i := slices.IndexFunc(list, func(n statusview.Namespace) bool { return n.Name == namespace })
 	if i < 0 {
-		return procstatus.Namespace{}, ErrNotFound
+		return statusview.Namespace{}, ErrNotFound
 	}
 	if list[i].IsInUse() {
 		return list[i], ErrInUse

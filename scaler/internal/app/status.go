@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,7 +21,7 @@ const (
 
 // handleStatus returns what this scaler reports to `slimfaas doctor`.
 func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.ExplainResponse, error) {
-	status := procstatus.New(a.Name, a.tls, nil)
+	status := statusview.New(a.Name, a.tls, nil)
 	if reporter, ok := a.Orchestrator.(orchestrator.PermissionReporter); ok {
 		status.UsesRbac = true
 		missing := reporter.MissingPermissions()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // maxCuts is how many of a function's cuts an explanation lists.
@@ -34,9 +34,9 @@ func (h *cutHistory) add(now time.Time, detail string) {
 }
 
 // explain returns the latest cuts with their ages.
-func (h *cutHistory) explain(now time.Time) (cuts []procstatus.Cut) {
+func (h *cutHistory) explain(now time.Time) (cuts []statusview.Cut) {
 	for _, cut := range h.latest {
-		cuts = append(cuts, procstatus.Cut{AgoMs: now.Sub(cut.at).Milliseconds(), Detail: cut.detail})
+		cuts = append(cuts, statusview.Cut{AgoMs: now.Sub(cut.at).Milliseconds(), Detail: cut.detail})
 	}
 	return cuts
 }

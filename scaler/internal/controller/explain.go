@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -25,7 +25,7 @@ var ErrNotLeading = errors.New("this scaler is not the leader")
 // unavailable, it uses the last known state.
 func (c *Controller) Explain(
 	ctx context.Context, function string,
-) (explanation *procstatus.Explanation, found bool, err error) {
+) (explanation *statusview.Explanation, found bool, err error) {
 	if c.Epoch() == 0 {
 		return nil, false, ErrNotLeading
 	}
@@ -42,14 +42,14 @@ func (c *Controller) Explain(
 	return explanation, found, err
 }
 
-func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanation, bool) {
+func (t *leaderTerm) explain(now time.Time, name string) (*statusview.Explanation, bool) {
 	workloads := t.Workloads.Snapshot()
 	f, st := workloads.Functions[name], t.states[name]
 	if f == nil || st == nil {
 		return nil, false
 	}
 	d, input := st.decision, st.decisionInput
-	e := &procstatus.Explanation{
+	e := &statusview.Explanation{
 		Function:          name,
 		DecidedReplicas:   d.Replicas,
 		Reason:            d.Reason,
@@ -92,7 +92,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 			"SlimFaas/Scale has no effect, because something else scales this function: "+e.ScaledBy)
 	}
 	if input.Paused {
-		e.Pause = &procstatus.Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
+		e.Pause = &statusview.Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
 	}
 	if st.waitingFor != "" {
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
@@ -118,8 +118,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*procstatus.Explanatio
 // explainInputs describes what the last decision for f was based on.
 func (t *leaderTerm) explainInputs(
 	now time.Time, f *workload.Function, input *decide.Function,
-) procstatus.DecisionInputs {
-	inputs := procstatus.DecisionInputs{
+) statusview.DecisionInputs {
+	inputs := statusview.DecisionInputs{
 		InFlight:            input.OpenCalls.InFlight,
 		Streams:             input.OpenCalls.Streams,
 		Pending:             input.OpenCalls.WaitingForReplica,
@@ -149,7 +149,7 @@ func (t *leaderTerm) explainInputs(
 		inputs.QueueReadAgoMs = new(now.Sub(t.queueState.readAt).Milliseconds())
 	}
 	if input.ReplicaOverride != nil && now.Before(input.ReplicaOverride.ExpiresAt) {
-		inputs.Override = &procstatus.Override{
+		inputs.Override = &statusview.Override{
 			Replicas:    input.ReplicaOverride.Replicas,
 			RemainingMs: input.ReplicaOverride.ExpiresAt.Sub(now).Milliseconds(),
 		}
@@ -199,8 +199,8 @@ func notReadyReasons(f *workload.Function, unavailableReasons []string) []string
 	return reasons
 }
 
-func countReplicas(f *workload.Function, st *functionState) procstatus.ReplicaCounts {
-	c := procstatus.ReplicaCounts{Requested: st.lastPublished.requestedReplicas}
+func countReplicas(f *workload.Function, st *functionState) statusview.ReplicaCounts {
+	c := statusview.ReplicaCounts{Requested: st.lastPublished.requestedReplicas}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		switch {

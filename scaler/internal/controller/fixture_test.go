@@ -23,7 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -197,7 +197,7 @@ func (fx *fixture) scaleDirectly(name string, replicas int) {
 	synctest.Sleep(fx.orchestrator.StartupDelay)
 }
 
-func (fx *fixture) explain(name string) *procstatus.Explanation {
+func (fx *fixture) explain(name string) *statusview.Explanation {
 	fx.t.Helper()
 	e, found, err := fx.scalerController.Explain(fx.t.Context(), name)
 	if err != nil || !found {

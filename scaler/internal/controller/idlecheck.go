@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/idlecheck"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -210,18 +210,18 @@ func defaultIdleChecker(o orchestrator.Orchestrator) IdleChecker {
 }
 
 // explainIdleHold returns a status in which only Busy and Pending are set.
-func (st *functionState) explainIdleHold() procstatus.IdleCheckStatus {
+func (st *functionState) explainIdleHold() statusview.IdleCheckStatus {
 	if !st.decision.HeldByIdleCheck {
-		return procstatus.IdleCheckStatus{}
+		return statusview.IdleCheckStatus{}
 	}
 	isBusy := slices.ContainsFunc(st.idleChecks.replicas, func(c *replicaCheck) bool {
 		return c.Outcome > decide.IdlePassed
 	})
-	return procstatus.IdleCheckStatus{Busy: isBusy, Pending: !isBusy}
+	return statusview.IdleCheckStatus{Busy: isBusy, Pending: !isBusy}
 }
 
 // explainIdleCheck returns the status of f's idle check, or nil if it has no valid one.
-func (st *functionState) explainIdleCheck(f *workload.Function) *procstatus.IdleCheckStatus {
+func (st *functionState) explainIdleCheck(f *workload.Function) *statusview.IdleCheckStatus {
 	const maxResults = 10
 	if f.Spec.IdleCheck == nil || len(f.ConfigErrors) > 0 {
 		return nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/restart"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -74,7 +74,7 @@ func (st *functionState) limitsStartAt(reason drain.Reason) time.Time {
 }
 
 // explainOperatorWait adds the timeout of a restart or pause, and what it waits for before its drain begins.
-func (st *functionState) explainOperatorWait(e *procstatus.Explanation) {
+func (st *functionState) explainOperatorWait(e *statusview.Explanation) {
 	input := st.decisionInput
 	if st.operatorTimeout != nil && (st.restart.IsReplacing() || input.Paused) {
 		e.DrainTimeoutSeconds = new(st.operatorTimeout.timeout.Seconds())

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -66,14 +66,14 @@ func findPortError(portErrors []*wire.PortError, port int) *wire.PortError {
 }
 
 // explainPorts adds the state of a function's ports to its explanation.
-func (t *leaderTerm) explainPorts(e *procstatus.Explanation, now time.Time, f *workload.Function) {
+func (t *leaderTerm) explainPorts(e *statusview.Explanation, now time.Time, f *workload.Function) {
 	if len(f.Ports) == 0 {
 		return
 	}
 	edges := currentListeners(t.EdgeLoads, now)
 	e.Warnings = append(e.Warnings, portFailures(f, edges)...)
 	for _, port := range portview.FromGrants(publisher.BuildGrants(f.Ports)) {
-		status := procstatus.PortStatus{Port: port, OpenOn: []string{}, ClosedOn: []string{}}
+		status := statusview.PortStatus{Port: port, OpenOn: []string{}, ClosedOn: []string{}}
 		var unaware []string
 		for _, edge := range edges {
 			if edge.IsListening(port.Port) {

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/restart"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // Restart begins to replace all replicas of a function. refusal says why a restart is impossible. It is empty
@@ -108,12 +108,12 @@ func startTimeout(f *workload.Function) time.Duration {
 	return cmp.Or(f.StartTimeout, timeout)
 }
 
-func explainRestart(r *restart.Restart) *procstatus.Restart {
+func explainRestart(r *restart.Restart) *statusview.Restart {
 	if r == nil {
 		return nil
 	}
-	return &procstatus.Restart{
-		State:    procstatus.RestartState(r.Status.State),
+	return &statusview.Restart{
+		State:    statusview.RestartState(r.Status.State),
 		Cause:    r.Status.Cause,
 		Detail:   r.Status.Detail,
 		Wanted:   r.Status.Wanted,

@@ -11,8 +11,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // runWithRollout runs body while the function api has one ready pod. isStopped reports whether that pod is gone.
@@ -78,7 +78,7 @@ func TestRestartFailsWithAStuckRolloutAndKeepsItsOldPod(t *testing.T) {
 				fx.setOperatorTimeout("api", drain.Restart, new(30*time.Second))
 				fx.requestRestart("api", "")
 				synctest.Sleep(c.after + 2*time.Second)
-				got := fx.expectRestart(procstatus.RestartFailed, c.cause)
+				got := fx.expectRestart(statusview.RestartFailed, c.cause)
 				for _, want := range []string{c.want, "`kubectl rollout undo deployment/api -n shop`", "`slimfaas sleep api`"} {
 					if !strings.Contains(got.Detail, want) {
 						t.Errorf("%q lacks %q", got.Detail, want)
@@ -108,7 +108,7 @@ func TestRestartWaitsForAHealthyRollout(t *testing.T) {
 		}
 		fx.setRolloutPod(orchestrator.Replica{Phase: orchestrator.Ready})
 		fx.waitUntil("the old pod stops", time.Second, isStopped)
-		fx.expectRestart(procstatus.RestartSucceeded, "")
+		fx.expectRestart(statusview.RestartSucceeded, "")
 	})
 }
 
@@ -163,7 +163,7 @@ func TestRestartThatCannotStopItsOnlyPodKeepsItServing(t *testing.T) {
 					t.Errorf("WaitingFor = %q, want it to name the policy", got)
 				}
 				fx.waitUntil("the pod serves again", 15*time.Second, func() bool { return fx.recordSummary("api") == "1 READY" })
-				if got := fx.expectRestart(procstatus.RestartFailed, function.CauseOther); !strings.Contains(got.Detail, "no-zero") {
+				if got := fx.expectRestart(statusview.RestartFailed, function.CauseOther); !strings.Contains(got.Detail, "no-zero") {
 					t.Errorf("Detail = %q, want it to name the policy", got.Detail)
 				}
 				fx.orchestrator.DenyScaleDowns(nil)
@@ -183,6 +183,6 @@ func TestRestartOutlastsBriefDenial(t *testing.T) {
 		fx.orchestrator.DenyScaleDowns(nil)
 		fx.waitUntil("the old pod stops", 5*time.Second, isStopped)
 		synctest.Sleep(time.Second)
-		fx.expectRestart(procstatus.RestartSucceeded, "")
+		fx.expectRestart(statusview.RestartSucceeded, "")
 	})
 }

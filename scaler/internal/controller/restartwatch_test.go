@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,12 +24,12 @@ func runRestart(fx *fixture, replicas int, body func()) {
 		synctest.Sleep(6 * time.Second)
 		fx.requestRestart("api", "")
 		synctest.Sleep(time.Second)
-		fx.expectRestart(procstatus.RestartRunning, "")
+		fx.expectRestart(statusview.RestartRunning, "")
 		body()
 	})
 }
 
-func (fx *fixture) expectRestart(state procstatus.RestartState, cause function.Cause) *procstatus.Restart {
+func (fx *fixture) expectRestart(state statusview.RestartState, cause function.Cause) *statusview.Restart {
 	fx.t.Helper()
 	got := fx.explain("api").Restart
 	if got == nil || got.State != state || got.Cause != cause {
@@ -65,14 +65,14 @@ func TestRestartFailsAndKeepsOldReplicas(t *testing.T) {
 				runRestart(fx, replicas, func() {
 					for attempt := range 2 { // a second attempt must not cost another old replica
 						fx.setNewestReplica(orchestrator.Pending, cause, crashes+attempt)
-						got := fx.expectRestart(procstatus.RestartFailed, cause)
+						got := fx.expectRestart(statusview.RestartFailed, cause)
 						if got.OldReady != replicas-1 || strings.Count(fx.recordSummary("api"), "READY") != replicas-1 ||
 							fx.requestedReplicas("api") != replicas || fx.explain("api").Restarting {
 							t.Errorf("%+v with the replicas %s", got, fx.recordSummary("api"))
 						}
 						fx.requestRestart("api", "")
 						synctest.Sleep(time.Second)
-						fx.expectRestart(procstatus.RestartRunning, "")
+						fx.expectRestart(statusview.RestartRunning, "")
 					}
 				})
 			})
@@ -85,9 +85,9 @@ func TestRestartSurvivesTwoCrashes(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		runRestart(fx, 1, func() {
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 2)
-			fx.expectRestart(procstatus.RestartRunning, function.CauseCrashed)
+			fx.expectRestart(statusview.RestartRunning, function.CauseCrashed)
 			fx.setNewestReplica(orchestrator.Ready, "", 0)
-			fx.expectRestart(procstatus.RestartSucceeded, "")
+			fx.expectRestart(statusview.RestartSucceeded, "")
 		})
 	})
 }
@@ -100,9 +100,9 @@ func TestRestartWaitsForStartTimeoutDespiteIdleTimeout(t *testing.T) {
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.StartTimeout = timeout })
 				fx.setNewestReplica(orchestrator.Starting, function.CausePortClosed, 0)
 				synctest.Sleep(cmp.Or(timeout, 10*time.Minute) - 10*time.Second)
-				fx.expectRestart(procstatus.RestartRunning, function.CausePortClosed)
+				fx.expectRestart(statusview.RestartRunning, function.CausePortClosed)
 				synctest.Sleep(10 * time.Second)
-				got := fx.expectRestart(procstatus.RestartFailed, function.CauseStartTimeout)
+				got := fx.expectRestart(statusview.RestartFailed, function.CauseStartTimeout)
 				if !strings.HasSuffix(got.Detail, "api-1: PortClosed") {
 					t.Errorf("the reason is %q", got.Detail)
 				}
@@ -124,9 +124,9 @@ func TestNextLeaderWaitsForTheNewReplica(t *testing.T) {
 		fx.resetScaler()
 		_ = fx.runAsLeader(2, func() {
 			synctest.Sleep(6 * time.Second)
-			fx.expectRestart(procstatus.RestartRunning, "")
+			fx.expectRestart(statusview.RestartRunning, "")
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 3)
-			fx.expectRestart(procstatus.RestartFailed, function.CauseCrashed)
+			fx.expectRestart(statusview.RestartFailed, function.CauseCrashed)
 		})
 		if log := fx.orchestrator.RequestLog(); len(log) != requests {
 			t.Errorf("the new leader scaled the function: %q", log)
@@ -145,7 +145,7 @@ func TestReplicaThatCrashesDuringItsDrainIsStillReplacedFirst(t *testing.T) {
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 5)
 			fx.edges[0].addCalls("api", "api-1", -1)
 			synctest.Sleep(5 * time.Second)
-			fx.expectRestart(procstatus.RestartRunning, "")
+			fx.expectRestart(statusview.RestartRunning, "")
 			if !slices.Contains(fx.replicaInstances("api"), healthy) {
 				t.Errorf("the healthy replica was stopped: %q", fx.orchestrator.RequestLog())
 			}
@@ -159,14 +159,14 @@ func TestRestartCountsCrashesThatTheDriverDoesNot(t *testing.T) {
 		runRestart(fx, 1, func() {
 			fx.setNewestReplica(orchestrator.Pending, function.CauseCrashed, 1)
 			for _, id := range []string{"second", "third"} {
-				fx.expectRestart(procstatus.RestartRunning, function.CauseCrashed)
+				fx.expectRestart(statusview.RestartRunning, function.CauseCrashed)
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) {
 					w.Replicas = slices.Clone(w.Replicas)
 					w.Replicas[0].IncarnationID = id
 				})
 				synctest.Sleep(time.Second)
 			}
-			fx.expectRestart(procstatus.RestartFailed, function.CauseCrashed)
+			fx.expectRestart(statusview.RestartFailed, function.CauseCrashed)
 		})
 	})
 }
@@ -177,7 +177,7 @@ func TestRestartEndsAtZeroReplicas(t *testing.T) {
 		runRestart(fx, 1, func() {
 			fx.setOverride("api", 0, time.Minute)
 			synctest.Sleep(10 * time.Second)
-			fx.expectRestart(procstatus.RestartSucceeded, "")
+			fx.expectRestart(statusview.RestartSucceeded, "")
 		})
 	})
 	runWithFixture(t, twoEdges, func(fx *fixture) {
@@ -188,7 +188,7 @@ func TestRestartEndsAtZeroReplicas(t *testing.T) {
 				w.RanToCompletion = true
 			})
 			synctest.Sleep(time.Second)
-			fx.expectRestart(procstatus.RestartFailed, function.CauseOther)
+			fx.expectRestart(statusview.RestartFailed, function.CauseOther)
 		})
 	})
 }
@@ -200,15 +200,15 @@ func TestRestartDoesNotSucceedWithPodsOfTheOldVersion(t *testing.T) {
 			runRestart(fx, 1, func() {
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.HasOnlyOldReady = true })
 				fx.setNewestReplica(orchestrator.Ready, "", 0)
-				if got := fx.expectRestart(procstatus.RestartRunning, ""); got.NewReady != 0 || got.OldReady != 1 {
+				if got := fx.expectRestart(statusview.RestartRunning, ""); got.NewReady != 0 || got.OldReady != 1 {
 					t.Errorf("the progress is %+v", got)
 				}
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) { w.HasOnlyOldReady = !rolloutFinishes })
 				synctest.Sleep(10 * time.Minute)
 				if rolloutFinishes {
-					fx.expectRestart(procstatus.RestartSucceeded, "")
+					fx.expectRestart(statusview.RestartSucceeded, "")
 				} else {
-					fx.expectRestart(procstatus.RestartFailed, function.CauseStartTimeout)
+					fx.expectRestart(statusview.RestartFailed, function.CauseStartTimeout)
 				}
 			})
 		})

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // prepareScalingInputs returns the autoscaler's inputs for f, and creates, resets or drops its history. A non-empty
@@ -72,21 +72,21 @@ func (st *functionState) updateTimeAtReplicaMax(now time.Time) time.Duration {
 	return st.timeAtReplicaMax
 }
 
-func (st *functionState) explainScaling(now time.Time) *procstatus.ScalingExplanation {
+func (st *functionState) explainScaling(now time.Time) *statusview.ScalingExplanation {
 	d := st.decision.Scaling
 	if d == nil {
 		return nil
 	}
-	s := &procstatus.ScalingExplanation{
+	s := &statusview.ScalingExplanation{
 		Recommended: d.RecommendedReplicas,
 		Replicas:    d.Replicas,
 		SuggestOnly: st.decisionInput.Spec.Scale.Suggest,
-		Signals:     []procstatus.Signal{},
-		Limits:      []procstatus.Limit{},
-		Changes:     []procstatus.Change{},
+		Signals:     []statusview.Signal{},
+		Limits:      []statusview.Limit{},
+		Changes:     []statusview.Change{},
 	}
 	for _, signal := range d.Signals {
-		s.Signals = append(s.Signals, procstatus.Signal{
+		s.Signals = append(s.Signals, statusview.Signal{
 			Name:          signal.Name,
 			Value:         signal.Value,
 			Target:        signal.Target,
@@ -96,14 +96,14 @@ func (st *functionState) explainScaling(now time.Time) *procstatus.ScalingExplan
 		})
 	}
 	for _, limit := range d.Limits {
-		s.Limits = append(s.Limits, procstatus.Limit{
+		s.Limits = append(s.Limits, statusview.Limit{
 			Name:        limit.Name,
 			Replicas:    limit.Replicas,
 			Description: limit.Describe(),
 		})
 	}
 	for _, change := range st.scalingHistory.Changes() {
-		s.Changes = append(s.Changes, procstatus.Change{
+		s.Changes = append(s.Changes, statusview.Change{
 			AgoMs:  max(now.Sub(change.At), 0).Milliseconds(),
 			From:   change.From,
 			To:     change.To,

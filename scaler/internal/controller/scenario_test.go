@@ -26,8 +26,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -244,7 +244,7 @@ func (s *scenario) isAtRest() bool {
 	}
 	return !slices.ContainsFunc(s.workloads, func(w *simulatedWorkload) bool {
 		e, _ := s.term.explain(time.Now(), w.Name)
-		isRestarting := e.Restart != nil && e.Restart.State == procstatus.RestartRunning
+		isRestarting := e.Restart != nil && e.Restart.State == statusview.RestartRunning
 		hasSurplus := len(w.Replicas) != e.Inputs.ReplicasMin && e.ReasonCode != function.CodeNeededByOthers
 		return isRestarting || hasSurplus || len(w.dueAt) > 0 || e.DecidedReplicas != len(w.Replicas) ||
 			e.Replicas.Ready != len(w.Replicas)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"uuid"
 
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // maxExplainedRuns limits how many running runs, and how many queued ones, an explanation lists.
@@ -22,18 +22,18 @@ type reconcileResult struct {
 
 // Explain explains why a job's runs are waiting, as of the last pass. found is true if the job is configured
 // or has runs.
-func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, found bool) {
+func (c *Controller) Explain(name, leader string) (e statusview.JobExplanation, found bool) {
 	jobs, observedRuns, _, _ := c.cache.snapshot()
 	maps.DeleteFunc(observedRuns, isDeletedRun)
 	lastPass := c.lastPass.Load()
 	name = c.resolveName(jobs, name)
 	configured, found := jobs[name]
-	e = procstatus.JobExplanation{
+	e = statusview.JobExplanation{
 		Job:                 c.listedName(jobs, name),
 		NumberParallelJob:   configured.Configuration.NumberParallelJob,
 		DependsOn:           append([]string{}, configured.Configuration.DependsOn...),
 		UnreadyDependencies: []string{},
-		Runs:                []procstatus.ExplainedRun{},
+		Runs:                []statusview.ExplainedRun{},
 		Problems:            append([]string{}, configured.ConfigWarnings...),
 		Leader:              leader,
 	}
@@ -50,13 +50,13 @@ func (c *Controller) Explain(name, leader string) (e procstatus.JobExplanation, 
 	if lastPass == nil {
 		return e, found
 	}
-	var running, queued []procstatus.ExplainedRun
+	var running, queued []statusview.ExplainedRun
 	for _, run := range lastPass.input.Runs {
 		if run.Job != name || run.HasEnded {
 			continue
 		}
 		startError := lastPass.startErrors[run.Name]
-		explained := procstatus.ExplainedRun{
+		explained := statusview.ExplainedRun{
 			ID:     uuid.UUID(run.ID).String(),
 			Name:   run.Name,
 			State:  "Queued",

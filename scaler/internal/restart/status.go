@@ -18,7 +18,7 @@ const (
 	crashLoopCount = 3
 )
 
-// State says whether a restart has a result. The values are those of procstatus.RestartState.
+// State says whether a restart has a result. The values are those of statusview.RestartState.
 type State string
 
 // The states of a restart.
@@ -28,7 +28,7 @@ const (
 	Failed    State = "Failed"
 )
 
-// Status is the progress or the result of a restart, as in procstatus.Restart.
+// Status is the progress or the result of a restart, as in statusview.Restart.
 type Status struct {
 	State                      State
 	Wanted, NewReady, OldReady int

@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // remedyForStoredRuns says how to delete the unfinished runs of a job name, or else the schedules that were added
@@ -25,7 +25,7 @@ func (n *nameClaims) remedyForStoredRuns(ctx context.Context, edge *cli.Edge, na
 	if err != nil {
 		return "", err
 	}
-	if slices.ContainsFunc(runs, func(run procstatus.ListedRun) bool { return run.EndTimestamp <= 0 }) {
+	if slices.ContainsFunc(runs, func(run statusview.ListedRun) bool { return run.EndTimestamp <= 0 }) {
 		suggest := n.suggesterForRival(name)
 		return fmt.Sprintf("list the runs with %s, and cancel each unfinished one with %s",
 			suggest.Command("jobs", name), suggest.Command("jobs rm", name, "ID")), nil
@@ -42,12 +42,12 @@ func (n *nameClaims) remedyForStoredRuns(ctx context.Context, edge *cli.Edge, na
 }
 
 // listRuns returns the latest runs of a job. The queue lists those of a removed job only while one is unfinished.
-func listRuns(ctx context.Context, edge *cli.Edge, name string) ([]procstatus.ListedRun, error) {
-	var runs []procstatus.ListedRun
+func listRuns(ctx context.Context, edge *cli.Edge, name string) ([]statusview.ListedRun, error) {
+	var runs []statusview.ListedRun
 	if err := edge.DoJSON(ctx, http.MethodGet, "/job/"+name, nil, &runs); err != nil && !cli.IsNotFound(err) {
 		return nil, err
 	}
-	return slices.DeleteFunc(runs, func(run procstatus.ListedRun) bool { // the default job stands in for a removed one
+	return slices.DeleteFunc(runs, func(run statusview.ListedRun) bool { // the default job stands in for a removed one
 		id, _ := callid.Parse(run.ID)
 		return run.Name != job.RunName(name, id)
 	}), nil
@@ -72,7 +72,7 @@ func deleteRunsEndedBefore(ctx context.Context, edge *cli.Edge, name string, t t
 	limit := ticksAtUnixEpoch + t.UnixNano()/100
 	for {
 		runs, err := listRuns(ctx, edge, name)
-		runs = slices.DeleteFunc(runs, func(run procstatus.ListedRun) bool {
+		runs = slices.DeleteFunc(runs, func(run statusview.ListedRun) bool {
 			return run.EndTimestamp <= 0 || run.EndTimestamp >= limit
 		})
 		if len(runs) == 0 {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // Deleting an unfinished run cancels it, so only the finished runs of a name's earlier owner may be deleted.
@@ -20,7 +20,7 @@ func TestOnlyRunsThatEndedBeforeTheTakeoverAreDeleted(t *testing.T) {
 	t.Parallel()
 	const takeoverTicks = 639_028_224_000_000_000 // 2026-01-01 in .NET ticks
 	takeover := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	var runs []procstatus.ListedRun
+	var runs []statusview.ListedRun
 	for i, run := range []struct {
 		job, status string
 		endTicks    int64
@@ -34,7 +34,7 @@ func TestOnlyRunsThatEndedBeforeTheTakeoverAreDeleted(t *testing.T) {
 		{"default", "of another job", takeoverTicks - 1},
 	} {
 		id := callid.ID{6: 0x70, 8: 0x80, 15: byte(i + 1)}
-		runs = append(runs, procstatus.ListedRun{
+		runs = append(runs, statusview.ListedRun{
 			ID:           id.String(),
 			Name:         job.RunName(run.job, id),
 			Status:       run.status,
@@ -51,7 +51,7 @@ func TestOnlyRunsThatEndedBeforeTheTakeoverAreDeleted(t *testing.T) {
 	mux.HandleFunc("DELETE /job/report/{id}", func(_ http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		runs = slices.DeleteFunc(runs, func(run procstatus.ListedRun) bool { return run.ID == r.PathValue("id") })
+		runs = slices.DeleteFunc(runs, func(run statusview.ListedRun) bool { return run.ID == r.PathValue("id") })
 	})
 	server := httptest.NewServer(mux)
 	defer server.Close()

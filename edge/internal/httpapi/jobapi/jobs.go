@@ -21,8 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -311,10 +311,10 @@ func (j Routes) listRuns(w http.ResponseWriter, r *http.Request, info *httpapi.R
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	}
-	list := make([]procstatus.ListedRun, 0, len(response.GetRuns()))
+	list := make([]statusview.ListedRun, 0, len(response.GetRuns()))
 	startedCount, queuedCount := 0, 0
 	for _, run := range response.GetRuns() {
-		item := procstatus.ListedRun{
+		item := statusview.ListedRun{
 			Name:             job.RunName(run.GetJob(), callid.ID(run.GetId())),
 			Status:           job.StateOf(run),
 			ID:               callid.ID(run.GetId()).String(),
@@ -354,7 +354,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			"Jobs are unavailable: "+response.GetUnavailable()+"."))
 		return
 	}
-	list := make([]procstatus.JobStatus, 0, len(response.GetJobs()))
+	list := make([]statusview.JobStatus, 0, len(response.GetJobs()))
 	for _, entry := range response.GetJobs() {
 		var configuration job.Configuration
 		if err := json.Unmarshal(entry.GetJob().GetConfiguration(), &configuration); err != nil {
@@ -362,7 +362,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			continue
 		}
 		// Queued is the number of waiting runs, and Begun lists the runs that have started.
-		item := procstatus.JobStatus{
+		item := statusview.JobStatus{
 			Name:              entry.GetJob().GetName(),
 			Visibility:        configuration.Visibility,
 			Image:             configuration.Image,
@@ -371,7 +371,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			Resources:         configuration.Resources,
 			DependsOn:         append([]string{}, configuration.DependsOn...),
 			Schedules:         scheduleStatuses(configuration, entry.GetSchedules()),
-			RunningJobs:       []procstatus.RunningJob{},
+			RunningJobs:       []statusview.RunningJob{},
 			QueueLength:       entry.GetQueued(),
 			Problems:          entry.GetJob().GetProblems(),
 		}
@@ -384,7 +384,7 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 		}
 		for _, run := range entry.GetBegun() {
 			id := callid.ID(run.GetId())
-			item.RunningJobs = append(item.RunningJobs, procstatus.RunningJob{
+			item.RunningJobs = append(item.RunningJobs, statusview.RunningJob{
 				Name:             job.RunName(run.GetJob(), id),
 				Status:           job.StateOf(run),
 				ElementID:        id.String(),

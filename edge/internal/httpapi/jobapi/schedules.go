@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -279,10 +279,10 @@ func (j Routes) deleteSchedule(
 	}
 }
 
-func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSchedule) []procstatus.JobSchedule {
-	list := make([]procstatus.JobSchedule, 0, len(schedules))
+func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSchedule) []statusview.JobSchedule {
+	list := make([]statusview.JobSchedule, 0, len(schedules))
 	for _, entry := range schedules {
-		item := procstatus.JobSchedule{
+		item := statusview.JobSchedule{
 			ID:        callid.ID(entry.GetId()).String(),
 			DependsOn: []string{},
 			Problem:   entry.GetProblem(),

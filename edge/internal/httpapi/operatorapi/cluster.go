@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,20 +23,20 @@ func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	// The summary of the function table names the scaler that published it. On Kubernetes this is the only
 	// source for the leader, because scalers there elect it with a Lease and not with the queue's lock.
 	digest := o.Edge.TableDigest()
-	status := procstatus.Cluster{
+	status := statusview.Cluster{
 		Installation: membership.GetInstallation(),
-		Queue: procstatus.ClusterQueue{
+		Queue: statusview.ClusterQueue{
 			Node:         membership.GetNode(),
 			Leader:       membership.GetLeader(),
 			Term:         membership.GetTerm(),
 			AppliedIndex: membership.GetAppliedIndex(),
 			CommitIndex:  membership.GetCommitIndex(),
-			Members:      []procstatus.ClusterMember{},
+			Members:      []statusview.ClusterMember{},
 		},
-		Scaler: procstatus.ClusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
+		Scaler: statusview.ClusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
 	}
 	for _, member := range membership.GetMembers() {
-		status.Queue.Members = append(status.Queue.Members, procstatus.ClusterMember{
+		status.Queue.Members = append(status.Queue.Members, statusview.ClusterMember{
 			Name:        member.GetName(),
 			RaftAddress: member.GetRaftAddress(),
 			APIAddress:  member.GetApiAddress(),
@@ -49,11 +49,11 @@ func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	if state, err := o.Queue.Facts(ctx); err != nil {
 		o.Log.Warn("reading sessions and locks failed", "err", err)
 	} else {
-		status.Edges = []procstatus.ClusterEdge{}
+		status.Edges = []statusview.ClusterEdge{}
 		for _, session := range state.GetSessions() {
 			if session.GetKind() == wire.SessionKind_SESSION_KIND_EDGE && !session.GetVanished() &&
 				session.GetEndedUnixMs() == 0 {
-				status.Edges = append(status.Edges, procstatus.ClusterEdge{
+				status.Edges = append(status.Edges, statusview.ClusterEdge{
 					Name:    session.GetName(),
 					Session: session.GetId(),
 					Address: session.GetAddress(),

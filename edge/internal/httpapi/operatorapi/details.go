@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -181,7 +181,7 @@ type activityResponse struct {
 	Subscriptions []string           `json:"Hears"`  // names of the events that the function subscribes to
 	EventAttempts []attemptJSON      `json:"Events"` // recent, newest first; likewise CallAttempts
 	CallAttempts  []attemptJSON      `json:"Calls"`
-	PublicAddress procstatus.Address `json:"Public"`
+	PublicAddress statusview.Address `json:"Public"`
 	Settings      effectiveSettings  `json:"Settings"`
 }
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/environment"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -17,7 +17,7 @@ import (
 const maxSkipAge = 24 * time.Hour
 
 // addSkippedEvents warns of each event that has skipped a function because it was for another namespace.
-func (o Routes) addSkippedEvents(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+func (o Routes) addSkippedEvents(ctx context.Context, f *replica.Function, e *statusview.Explanation) {
 	if len(f.Spec().SubscribeEvents) == 0 || f.Record().GetNamespace() == "" {
 		return
 	}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // addHeldBackCalls adds a function's rate limit and its blocked ordering keys to the scaler's explanation.
-func (o Routes) addHeldBackCalls(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+func (o Routes) addHeldBackCalls(ctx context.Context, f *replica.Function, e *statusview.Explanation) {
 	name := f.Name()
 	limit := f.Spec().Configuration.DefaultAsync.RateLimit
 	if limit == "" && !hasAsyncCalls(&e.Inputs) {
@@ -36,7 +36,7 @@ func (o Routes) addHeldBackCalls(ctx context.Context, f *replica.Function, e *pr
 	e.OrderingKeys = describeBlockedKeys(demand, time.Now())
 }
 
-func hasAsyncCalls(calls *procstatus.DecisionInputs) bool {
+func hasAsyncCalls(calls *statusview.DecisionInputs) bool {
 	return calls.Queued+calls.Running+calls.AwaitingCallback+calls.Delayed > 0
 }
 

@@ -6,11 +6,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // addSchedules adds a function's scheduled calls to the scaler's explanation.
-func (o Routes) addSchedules(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+func (o Routes) addSchedules(ctx context.Context, f *replica.Function, e *statusview.Explanation) {
 	entries := f.Spec().ScheduledCalls
 	if len(entries) == 0 {
 		return

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -28,7 +28,7 @@ func (o Routes) serveReleaseName(w http.ResponseWriter, r *http.Request, info *h
 		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT,
 			"The name "+info.Name+" was not released: "+response.GetProblem()+"."))
 	default:
-		result := procstatus.NameRelease{Released: response.GetFound()}
+		result := statusview.NameRelease{Released: response.GetFound()}
 		if result.Released {
 			_ = json.Unmarshal(response.GetJson(), &result.Project) // the scaler encoded a string
 			o.Log.Info("operator released a name", "name", info.Name, "project", result.Project)

@@ -18,9 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -86,7 +86,7 @@ type Routes struct {
 	// MaxReplicas limits PUT /scale for functions that set no ReplicaMax. Zero means no limit.
 	MaxReplicas int
 	// PublicListener is the address of the public listener, without a host name.
-	PublicListener procstatus.Address
+	PublicListener statusview.Address
 	Log            *slog.Logger
 
 	api *httpapi.API
@@ -171,7 +171,7 @@ func (o Routes) completeExplanation(ctx context.Context, name string, explanatio
 	if !ok {
 		return explanation
 	}
-	return procstatus.Edit(explanation, func(e *procstatus.Explanation) {
+	return statusview.Edit(explanation, func(e *statusview.Explanation) {
 		if f.Record().GetWorkload() != "" {
 			e.Namespace = f.Record().GetNamespace()
 		}

@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // addStreamWarnings adds what the queue knows about a function's streams to the Warnings of the scaler's explanation.
-func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *procstatus.Explanation) {
+func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *statusview.Explanation) {
 	name := f.Name()
 	isDeclared := len(f.Spec().SubscribeStreams) > 0
 	if !isDeclared && !mayHaveFullWindow(&e.Inputs) { // an operator can subscribe any function
@@ -31,7 +31,7 @@ func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *p
 }
 
 // mayHaveFullWindow reports whether the function has more unfinished calls than the window of a stream holds.
-func mayHaveFullWindow(calls *procstatus.DecisionInputs) bool {
+func mayHaveFullWindow(calls *statusview.DecisionInputs) bool {
 	return calls.Running+calls.AwaitingCallback+calls.Delayed > streams.WindowSize
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
 )
 
 // healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
@@ -22,7 +22,7 @@ const healthCheckTimeout = 3 * time.Second
 // addHealthIssues adds the health issues, and each function's address and summary, to the response of GET /,
 // if the request has the query parameter "troubles" and the caller may use the operator routes.
 // With the parameter "checks" too, it adds the checks of `slimfaas doctor` instead.
-func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, info *httpapi.RequestInfo) {
+func (h *Home) addHealthIssues(response *statusview.Overview, r *http.Request, info *httpapi.RequestInfo) {
 	if h.HealthChecker == nil || !info.Caller.May(access.Operate) || !r.URL.Query().Has("troubles") {
 		return
 	}
@@ -56,11 +56,11 @@ func (h *Home) addHealthIssues(response *procstatus.Overview, r *http.Request, i
 
 // addressOf returns where an operator can call f. That is the internal listener if the public one would refuse the
 // call, and its port is known.
-func (h *Home) addressOf(f *replica.Function) procstatus.Address {
+func (h *Home) addressOf(f *replica.Function) statusview.Address {
 	host := dashboard.HostOf(f)
 	isRefused := f.Spec().DefaultVisibility == function.Private || (f.HasOwnAddress() && host == "")
 	if isRefused && h.api.InternalPort != nil {
-		return procstatus.Address{Port: h.api.InternalPort()}
+		return statusview.Address{Port: h.api.InternalPort()}
 	}
 	return h.PublicListener.WithHost(host)
 }

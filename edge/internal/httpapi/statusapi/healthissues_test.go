@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 // fakeHealth is a health checker and a doctor.
@@ -21,8 +21,8 @@ func (fakeHealth) IssuesFor(_ context.Context, program string) ([]health.Issue, 
 	}, true
 }
 
-func (fakeHealth) Summaries() map[string]procstatus.FunctionSummary {
-	return map[string]procstatus.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
+func (fakeHealth) Summaries() map[string]statusview.FunctionSummary {
+	return map[string]statusview.FunctionSummary{"fibonacci": {SleepsAtUnixMs: 7, DeadLetters: 2}}
 }
 
 func (fakeHealth) Diagnose(context.Context, string) []health.Check {

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -25,7 +25,7 @@ type HealthChecker interface {
 	// done.
 	IssuesFor(ctx context.Context, program string) (issues []health.Issue, ok bool)
 	// Summaries returns what the latest call of IssuesFor found out about functions.
-	Summaries() map[string]procstatus.FunctionSummary
+	Summaries() map[string]statusview.FunctionSummary
 }
 
 // Doctor runs the checks of `slimfaas doctor`. *doctor.Doctor implements it.
@@ -44,12 +44,12 @@ type Home struct {
 	// PublishedPorts maps the listeners' ports to the ports that users connect to from outside a container.
 	PublishedPorts published.Ports
 	// PublicListener is the address of the public listener, without a host name.
-	PublicListener procstatus.Address
+	PublicListener statusview.Address
 
 	api *httpapi.API
 }
 
-var homeLinks = []procstatus.Link{
+var homeLinks = []statusview.Link{
 	{Path: "/status-functions", Description: "function status, as JSON"},
 	{Path: "/metrics", Description: "Prometheus metrics"},
 	{Path: "/health", Description: "liveness check"},
@@ -57,7 +57,7 @@ var homeLinks = []procstatus.Link{
 }
 
 // stateFromReplicaCounts returns "Ready", "Starting" or "Asleep", the states that every caller may see.
-func stateFromReplicaCounts(f *replica.Function, s procstatus.FunctionStatus) string {
+func stateFromReplicaCounts(f *replica.Function, s statusview.FunctionStatus) string {
 	switch {
 	case s.NumberReady > 0:
 		return "Ready"
@@ -68,9 +68,9 @@ func stateFromReplicaCounts(f *replica.Function, s procstatus.FunctionStatus) st
 }
 
 // homeEntry returns the entry for f, with only the details that the caller may see.
-func homeEntry(caller *access.Principal, f *replica.Function) procstatus.ListedFunction {
+func homeEntry(caller *access.Principal, f *replica.Function) statusview.ListedFunction {
 	s := visibleStatus(caller, f)
-	entry := procstatus.ListedFunction{FunctionStatus: s, State: stateFromReplicaCounts(f, s)}
+	entry := statusview.ListedFunction{FunctionStatus: s, State: stateFromReplicaCounts(f, s)}
 	if caller.MayFor(access.SeeScaling, f) {
 		row := dashboard.DescribeFunction(f, caller)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
@@ -107,7 +107,7 @@ func RegisterHome(api *httpapi.API, h *Home) {
 				return
 			}
 		}
-		response := procstatus.Overview{Functions: []procstatus.ListedFunction{}, Links: []procstatus.Link{}}
+		response := statusview.Overview{Functions: []statusview.ListedFunction{}, Links: []statusview.Link{}}
 		if info.Caller.May(access.SeeVersion) {
 			response.Version = h.Version
 		}
@@ -130,7 +130,7 @@ func RegisterHome(api *httpapi.API, h *Home) {
 	})
 }
 
-func renderHTML(response procstatus.Overview) string {
+func renderHTML(response statusview.Overview) string {
 	var b strings.Builder
 	b.WriteString(httpapi.HTMLPageStart("SlimFaas", ""))
 	b.WriteString("<h1>SlimFaas</h1>\n")

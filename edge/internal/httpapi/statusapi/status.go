@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 type statusRoutes struct{ api *httpapi.API }
@@ -24,9 +24,9 @@ func Register(api *httpapi.API) {
 
 // unredactedStatus returns the status of a function with its real replica counts, which not every caller may
 // see.
-func unredactedStatus(f *replica.Function) procstatus.FunctionStatus {
+func unredactedStatus(f *replica.Function) statusview.FunctionStatus {
 	record := f.Record()
-	status := procstatus.FunctionStatus{
+	status := statusview.FunctionStatus{
 		PodType:    record.GetKind(),
 		Visibility: f.Spec().DefaultVisibility.String(),
 		Name:       f.Name(),
@@ -42,7 +42,7 @@ func unredactedStatus(f *replica.Function) procstatus.FunctionStatus {
 // external caller sees 1 replica (awake) or 0 instead of the real count. The function cannot be hidden
 // completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
 // listed function and wait until each has a replica.
-func visibleStatus(caller *access.Principal, f *replica.Function) procstatus.FunctionStatus {
+func visibleStatus(caller *access.Principal, f *replica.Function) statusview.FunctionStatus {
 	status := unredactedStatus(f)
 	if !caller.MayFor(access.SeeReplicaCount, f) {
 		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
@@ -68,7 +68,7 @@ func (s statusRoutes) serveFunctionList(w http.ResponseWriter, _ *http.Request, 
 	functions := slices.DeleteFunc(s.api.Functions.All(), func(f *replica.Function) bool {
 		return f.HasWorkers() && len(f.Replicas()) == 0
 	})
-	list := make([]procstatus.FunctionStatus, len(functions)) // an empty list is [], never null
+	list := make([]statusview.FunctionStatus, len(functions)) // an empty list is [], never null
 	for i, f := range functions {
 		list[i] = visibleStatus(&info.Caller, f)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/procstatus"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -52,7 +52,7 @@ type stateEvent struct {
 }
 
 type functionState struct {
-	procstatus.FunctionStatus
+	statusview.FunctionStatus
 	*functionDetails // nil for external callers
 }
 

@@ -213,7 +213,7 @@ schemas:
       FinishedAt: When the run finished, or null if it has not.
       Output: The last 8 KiB that a finished run printed. Only for operators.
   JobRunSummary:
-    go: shared/procstatus.ListedRun
+    go: shared/api/statusview.ListedRun
     text: A job run in a list. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -225,7 +225,7 @@ schemas:
       EndTimestamp: When the run finished.
       Reason: Why the run failed, or what it is waiting for.
   Job:
-    go: shared/procstatus.JobStatus
+    go: shared/api/statusview.JobStatus
     text: A job's configuration, schedules and unfinished runs.
     fields:
       Name: The job's name.
@@ -245,7 +245,7 @@ schemas:
       ConsecutiveFailures: How many stored runs have failed since the last success. It is shown together with `LastRun`.
       ScheduleFailure: Why one of the job's schedules is failing. It is shown to callers that may see `LastRun`.
   RunningJob:
-    go: shared/procstatus.RunningJob
+    go: shared/api/statusview.RunningJob
     text: A job run that has started. Timestamps are .NET ticks, which count 100 ns intervals since the year 1.
     fields:
       Name: *runName
@@ -254,7 +254,7 @@ schemas:
       InQueueTimestamp: When the run was accepted.
       StartTimestamp: When the run started.
   ScheduleStatus:
-    go: shared/procstatus.JobSchedule
+    go: shared/api/statusview.JobSchedule
     text: A schedule and the time of its next run.
     fields:
       Id: The schedule's ID. A schedule from an annotation has a short ID and cannot be deleted through the API.
@@ -266,7 +266,7 @@ schemas:
       TimeZone: The IANA time zone, or null for UTC.
       Problem: Why the schedule is currently unable to start a run.
   JobExplanation:
-    go: shared/procstatus.JobExplanation
+    go: shared/api/statusview.JobExplanation
     text: Why the runs of a job are running or waiting.
     fields:
       Job: The job's name.
@@ -280,7 +280,7 @@ schemas:
       Problems: *jobProblems
       Leader: The scaler that responded.
   ExplainedRun:
-    go: shared/procstatus.ExplainedRun
+    go: shared/api/statusview.ExplainedRun
     text: One run in the explanation of a job.
     fields:
       Id: *runId
@@ -326,13 +326,13 @@ schemas:
       EndsAt: When the item expires.
 
   NameRelease:
-    go: shared/procstatus.NameRelease
+    go: shared/api/statusview.NameRelease
     text: The result of releasing a short name.
     fields:
       Released: False if no project had the name.
       Project: The project that has it now. If empty, the next such service gets it.
   Namespace:
-    go: shared/procstatus.Namespace
+    go: shared/api/statusview.Namespace
     text: What the queue stores for a Kubernetes namespace.
     fields:
       Name: The namespace's name.
@@ -349,14 +349,14 @@ schemas:
       WorkerNames: The number of worker names without a connected worker.
       Overrides: The number of pauses and manual replica counts.
   ReservedHost:
-    go: shared/procstatus.ReservedHost
+    go: shared/api/statusview.ReservedHost
     text: A host name under which the edge serves none of its own routes.
     fields:
       Host: The name or wildcard.
       Function: The function that has or had it.
       State: "`Claimed`, `Vanished`, or `Ignored` if another workload has the function's name."
   WorkerName:
-    go: shared/procstatus.WorkerName
+    go: shared/api/statusview.WorkerName
     text: A function name that workers have registered.
     fields:
       Name: The function's name.
@@ -364,7 +364,7 @@ schemas:
       Workers: The number of connected workers.
       HasCalls: Whether unfinished calls or dead letters are stored under the name.
   DeleteNamesResult:
-    go: shared/procstatus.DeletedWorkerNames
+    go: shared/api/statusview.DeletedWorkerNames
     text: The result of deleting worker names.
     fields:
       Forgotten: The number of names that were deleted.

@@ -1,7 +1,7 @@
 # The schemas of the status and operator routes.
 schemas:
   FunctionStatus:
-    go: shared/procstatus.FunctionStatus
+    go: shared/api/statusview.FunctionStatus
     text: The replica counts of a function.
     fields:
       NumberReady: &ready The number of ready replicas.
@@ -45,7 +45,7 @@ schemas:
       Length: The number of unfinished async calls.
 
   Overview:
-    go: shared/procstatus.Overview
+    go: shared/api/statusview.Overview
     text: An overview of the installation.
     fields:
       Version: The edge's version. Hidden from external callers on the public port.
@@ -55,7 +55,7 @@ schemas:
       Checks: The checks of `slimfaas doctor`. Only with `troubles` and `checks`.
       Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
   OverviewFunction:
-    go: shared/procstatus.ListedFunction
+    go: shared/api/statusview.ListedFunction
     text: A function in the overview. Health issues and the fields after them appear only with `troubles`.
     fields:
       State: >-
@@ -97,13 +97,13 @@ schemas:
       WakeOnData: True if a TCP connection wakes the function only after the client's first byte.
       ProxyProtocol: True if the edge sends a PROXY protocol v2 header to the replica.
   EdgePortStatus:
-    go: shared/procstatus.PortStatus
+    go: shared/api/statusview.PortStatus
     text: A function's port and its state on the edges.
     fields:
       OpenOn: The edges that listen on the port.
       ClosedOn: The edges that do not. The explanation's warnings give the reasons.
   FunctionSummary:
-    go: shared/procstatus.FunctionSummary
+    go: shared/api/statusview.FunctionSummary
     text: Further facts about a function.
     fields:
       SleepsAt: &sleepsAt When the function will scale to zero if it gets no more calls, in Unix milliseconds.
@@ -112,13 +112,13 @@ schemas:
       Connections: &tcpConnections The number of open TCP connections, across all edges.
       Warning: &warning The first warning about the function's annotations.
   Link:
-    go: shared/procstatus.Link
+    go: shared/api/statusview.Link
     text: A route that the overview links to.
     fields:
       Path: The route's path.
       About: What the route returns.
   PublicAddress:
-    go: shared/procstatus.Address
+    go: shared/api/statusview.Address
     text: Where users reach a function.
     fields:
       Port: &publicPort The public port, as seen from outside the edge's container.
@@ -146,7 +146,7 @@ schemas:
       Do: What to do about it.
 
   Explanation:
-    go: shared/procstatus.Explanation
+    go: shared/api/statusview.Explanation
     text: Why a function has its current number of replicas.
     fields:
       Function: *name
@@ -205,7 +205,7 @@ schemas:
       LastStatus: The HTTP status of the latest attempt.
       LastError: Why the latest attempt failed.
   Cut:
-    go: shared/procstatus.Cut
+    go: shared/api/statusview.Cut
     text: Work that was ended in order to stop a replica.
     fields:
       AgoMs: The time since then, in milliseconds.
@@ -214,14 +214,14 @@ schemas:
     go: struct { Explanation }
     text: The scaler's explanation, and what the edges know about the function's clients.
   ConnectionHolder:
-    go: shared/procstatus.ConnectionHolder
+    go: shared/api/statusview.ConnectionHolder
     text: A client that holds connections to a function open.
     fields:
       Address: The client's IP address.
       Connections: The number of its connections, across all edges.
       OpenForMs: The age of its oldest connection, in milliseconds.
   ReplicaCounts:
-    go: shared/procstatus.ReplicaCounts
+    go: shared/api/statusview.ReplicaCounts
     text: A function's replicas by state.
     fields:
       Wanted: The number of replicas requested from the orchestrator.
@@ -229,7 +229,7 @@ schemas:
       Starting: The number of replicas that are starting.
       Draining: The number of replicas that are finishing their requests before they stop.
   DecisionInputs:
-    go: shared/procstatus.DecisionInputs
+    go: shared/api/statusview.DecisionInputs
     text: The load and the settings from which the scaler decides.
     fields:
       InFlight: &inFlight The number of calls in progress, across all edges.
@@ -263,13 +263,13 @@ schemas:
       From: "`Workload` or `Namespace`."
       Skipped: Why the Namespace's default does not apply, if it does not.
   Override:
-    go: shared/procstatus.Override
+    go: shared/api/statusview.Override
     text: A replica count that was set with `PUT /scale/{function}`.
     fields:
       Replicas: The number of replicas.
       ForMs: The remaining time, in milliseconds.
   Restart:
-    go: shared/procstatus.Restart
+    go: shared/api/statusview.Restart
     text: The progress of a restart, or its state when it ended.
     enums: {State: [Running, Succeeded, Failed]}
     fields:
@@ -280,11 +280,11 @@ schemas:
       Cause: The code for `Detail`.
       Detail: Why a new replica is not ready, or why the restart failed.
   Pause:
-    go: shared/procstatus.Pause
+    go: shared/api/statusview.Pause
     text: The progress of a pause.
     fields: {Stopped: "True once no replica is left, not even a terminating one."}
   Scaling:
-    go: shared/procstatus.ScalingExplanation
+    go: shared/api/statusview.ScalingExplanation
     text: The autoscaler's calculation.
     fields:
       Wanted: The number of replicas that the signals ask for.
@@ -294,7 +294,7 @@ schemas:
       Limits: The limits that changed the count.
       Changes: The latest changes, oldest first.
   ScalingSignal:
-    go: shared/procstatus.Signal
+    go: shared/api/statusview.Signal
     text: A measurement that the autoscaler follows.
     fields:
       Name: The name of the target or trigger.
@@ -304,14 +304,14 @@ schemas:
       Replicas: The number of replicas that this signal asks for.
       Unknown: Why the signal has no value.
   ScalingLimit:
-    go: shared/procstatus.Limit
+    go: shared/api/statusview.Limit
     text: A limit that the autoscaler applied.
     fields:
       Name: The limit's name.
       Replicas: The number of replicas after applying the limit.
       Words: A description of the limit.
   ScalingChange:
-    go: shared/procstatus.Change
+    go: shared/api/statusview.Change
     text: A past change of the replica count.
     fields:
       AgoMs: The time since the change, in milliseconds.
@@ -388,7 +388,7 @@ schemas:
       ForSeconds: How long the count applies, in seconds. The default is 60, and the maximum is 30 days.
       Force: Stops replicas without waiting for the function's idle check. Running calls still finish.
   IdleCheckStatus:
-    go: shared/procstatus.IdleCheckStatus
+    go: shared/api/statusview.IdleCheckStatus
     text: A function's idle check and its latest results.
     fields:
       Rule: When a replica counts as idle.
@@ -417,7 +417,7 @@ schemas:
       Reason: Why the function is not ready.
 
   Cluster:
-    go: shared/procstatus.Cluster
+    go: shared/api/statusview.Cluster
     text: The components of an installation.
     nullable: [Edges]
     fields:
@@ -426,7 +426,7 @@ schemas:
       Scaler: The leading scaler.
       Edges: The connected edges, or null if the queue has no leader to ask.
   ClusterQueue:
-    go: shared/procstatus.ClusterQueue
+    go: shared/api/statusview.ClusterQueue
     text: The queue's Raft cluster, as one node sees it.
     fields:
       Node: The queue node that responded.
@@ -436,7 +436,7 @@ schemas:
       CommitIndex: The index of the last committed log entry.
       Members: The queue nodes.
   ClusterMember:
-    go: shared/procstatus.ClusterMember
+    go: shared/api/statusview.ClusterMember
     text: A queue node.
     fields:
       Name: The node's name.
@@ -444,13 +444,13 @@ schemas:
       ApiAddress: The address at which edges and scalers reach it.
       Voter: Whether the node votes in elections.
   ClusterScaler:
-    go: shared/procstatus.ClusterScaler
+    go: shared/api/statusview.ClusterScaler
     text: The leading scaler.
     fields:
       Leader: &scalerLeader The name of the leading scaler. Empty if unknown.
       Epoch: *epoch
   ClusterEdge:
-    go: shared/procstatus.ClusterEdge
+    go: shared/api/statusview.ClusterEdge
     text: An edge that is connected to the queue.
     fields:
       Name: The edge's name.
@@ -571,7 +571,7 @@ schemas:
       Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
       Notes: *notes
   SnapshotChange:
-    go: shared/procstatus.SnapshotDelta
+    go: shared/api/statusview.SnapshotDelta
     text: What has changed since the previous event.
     fields:
       Now: *edgeTime
@@ -582,7 +582,7 @@ schemas:
       Troubles: The complete list of health issues, if it has changed.
       Notes: The complete list of notes, if it has changed.
   SnapshotSystem:
-    go: shared/procstatus.System
+    go: shared/api/statusview.System
     text: The state of the SlimFaas components.
     fields:
       Edge: The name of this edge.
@@ -597,7 +597,7 @@ schemas:
       Port: *publicPort
       TLS: *publicTLS
   SnapshotFunction:
-    go: shared/procstatus.FunctionRow
+    go: shared/api/statusview.FunctionRow
     text: A function on the dashboard. Optional fields are left out when they are zero, false or empty.
     fields:
       Name: *name

@@ -1,4 +1,4 @@
-package procstatus
+package statusview
 
 // NameRelease is the response to DELETE /names/{function}.
 type NameRelease struct {

@@ -1,9 +1,9 @@
-// Package procstatus defines the status that the programs report to operators: the JSON responses that the scaler,
+// Package statusview defines the status that the programs report to operators: the JSON responses that the scaler,
 // the edge and the command line share, and the common part of a wire.ProcessStatus.
 //
 // Programs of different releases exchange these responses, so fields are only ever added. A program that passes a
 // response on sends the text that it received, or changes it with Edit.
-package procstatus
+package statusview
 
 import (
 	"crypto/x509"

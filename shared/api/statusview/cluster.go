@@ -1,4 +1,4 @@
-package procstatus
+package statusview
 
 // Cluster is the response of /cluster.
 type Cluster struct {

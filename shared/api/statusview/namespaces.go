@@ -1,4 +1,4 @@
-package procstatus
+package statusview
 
 // Namespace is what the queue stores for a Kubernetes namespace. It is one element of GET /namespaces.
 type Namespace struct {

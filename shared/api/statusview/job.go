@@ -1,4 +1,4 @@
-package procstatus
+package statusview
 
 // JobExplanation explains why a job's runs are waiting. It is the JSON response of GET /explain/job/{name}.
 type JobExplanation struct {
