@@ -16,7 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,7 +29,7 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 		Edges:     2,
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "busy"}),
 	})
-	bus, err := nc.Connect(t.Context(), nc.Options{
+	bus, err := busclient.Connect(t.Context(), busclient.Options{
 		URLs:     []string{fmt.Sprintf("nats://127.0.0.1:%d", c.Ports()["queue-0"]["bus"])},
 		Name:     "listener",
 		Role:     "edge",

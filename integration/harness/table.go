@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -26,7 +26,7 @@ func WaitForTable(t testing.TB, c *cluster.Cluster, except ...string) {
 		return slices.DeleteFunc(c.Names(prefix), func(name string) bool { return slices.Contains(except, name) })
 	}
 	// The metrics show only a table's epoch, so ask for digests as a new leading scaler does.
-	options := nc.Options{
+	options := busclient.Options{
 		Name:     "test",
 		Role:     "scaler",
 		SeedFile: filepath.Join(c.State, "secrets", "bus-scaler.seed"),
@@ -35,7 +35,7 @@ func WaitForTable(t testing.TB, c *cluster.Cluster, except ...string) {
 	for _, node := range running("queue-") {
 		options.URLs = append(options.URLs, fmt.Sprintf("nats://127.0.0.1:%d", c.Ports()[node]["bus"]))
 	}
-	bus, err := nc.Connect(t.Context(), options)
+	bus, err := busclient.Connect(t.Context(), options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func WaitForReadyEverywhere(t testing.TB, c *cluster.Cluster, function string, w
 }
 
 // compareTables returns an error unless all the programs report the same digest of their function table.
-func compareTables(ctx context.Context, bus *nc.Bus, programs []string) error {
+func compareTables(ctx context.Context, bus *busclient.Bus, programs []string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second) // a program that is still connecting misses the request
 	defer cancel()
 	digests := make(chan *wire.TableDigest)

@@ -78,7 +78,7 @@ var allowedImporters = map[string][]string{
 	"github.com/klauspost/compress":    {"integration/stored"},
 	"github.com/moby/moby":             {"scaler/internal/dockeragent/..."},
 	"github.com/nats-io/nats-server":   {"queue/internal/natsserver", "integration/bench/peer"},
-	"github.com/nats-io/nats.go":       {"shared/nc", "queue/internal/natsserver", "integration/bench/peer"},
+	"github.com/nats-io/nats.go":       {"shared/busclient", "queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/prometheus/client_golang": {
 		"shared/obs", "edge/internal/telemetry/metrics", "queue/internal/metrics", "scaler/internal/app",
 	},

@@ -40,7 +40,7 @@ const (
 	maxBackoff             = time.Second
 )
 
-// Bus is the part of the NATS client (*nc.Bus) that a Follower uses.
+// Bus is the part of the NATS client (*busclient.Bus) that a Follower uses.
 type Bus interface {
 	// Subscribe calls handle for each message, in order. handle may keep msg.
 	Subscribe(subject string, handle func(msg []byte, reply string)) (stop func(), err error)

@@ -35,7 +35,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -68,7 +68,7 @@ type App struct {
 	// The rest of the installation. functionTable is the local copy of the records that the leading scaler publishes,
 	// which tableFollower keeps up to date.
 	queueClient   *queueclient.Client
-	bus           *nc.Bus
+	bus           *busclient.Bus
 	functionTable *table.Table
 	tableFollower *table.Follower
 	edgeRoster    *events.Roster

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -34,7 +34,7 @@ func (a *App) connectToQueue(ctx context.Context) (token string, err error) {
 		}
 		busSeedFile = filepath.Join(options.Links.SecretsDir, "bus-edge.seed")
 	}
-	bus, err := nc.Connect(ctx, nc.Options{
+	bus, err := busclient.Connect(ctx, busclient.Options{
 		URLs:     options.Links.BusURLs,
 		Name:     options.Name,
 		Role:     "edge",

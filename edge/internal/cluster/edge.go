@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -25,7 +25,7 @@ import (
 // Edge is this edge as one of several. It has no state of its own, and is safe for concurrent use.
 type Edge struct {
 	Name           string
-	Bus            *nc.Bus
+	Bus            *busclient.Bus
 	Roster         *events.Roster // lists the other edges
 	TableFollower  *table.Follower
 	Functions      *replica.Set

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -47,7 +47,7 @@ type Doctor struct {
 	HealthChecker HealthChecker
 	Functions     *replica.Set
 	Queue         *queueclient.Client
-	Bus           *nc.Bus
+	Bus           *busclient.Bus
 	// Projects formats the commands in remedies. It is nil except under `slimfaas up`.
 	Projects *projects.Set
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -83,7 +83,7 @@ type App struct {
 
 	busServer     *natsserver.Server
 	node          *raftnode.Node
-	busClient     *nc.Bus
+	busClient     *busclient.Bus
 	functionTable *table.Table
 	nameResolver  *naming.Resolver   // maps function names to the names under which calls are stored
 	tableFollower *table.Follower    // keeps functionTable equal to the leading scaler's

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -38,7 +38,7 @@ func (a *App) startBus(ctx context.Context, linkTLS linkTLSConfigs) (err error) 
 	if err != nil {
 		return err
 	}
-	a.busClient, err = nc.Connect(ctx, nc.Options{
+	a.busClient, err = busclient.Connect(ctx, busclient.Options{
 		Name:      c.Name,
 		Role:      string(natsserver.RoleQueue),
 		SeedFile:  filepath.Join(c.SecretsDir, "bus-queue.seed"),

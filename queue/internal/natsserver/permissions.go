@@ -24,7 +24,7 @@ const (
 var Roles = []Role{RoleEdge, RoleQueue, RoleScaler}
 
 // InboxSubject returns the wildcard subject on which the role receives replies. It must match the inbox prefix that
-// the clients in package shared/nc set.
+// the clients in package shared/busclient set.
 func (r Role) InboxSubject() string { return "_INBOX." + string(r) + ".>" }
 
 // subjectRule lists the roles that may publish and subscribe to a subject.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -34,7 +34,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	if err := peer.FlushTimeout(testkit.Deadline); err != nil {
 		t.Fatal(err)
 	}
-	// The requester uses the production client (package nc), which reads its private key (seed) from a file.
+	// The requester uses the production client (package busclient), which reads its private key (seed) from a file.
 	seed, err := keys.keyPairs[RoleEdge].Seed()
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	if err := os.WriteFile(file, seed, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	edge, err := nc.Connect(t.Context(), nc.Options{
+	edge, err := busclient.Connect(t.Context(), busclient.Options{
 		URLs:     []string{s.URL()},
 		Name:     "e",
 		Role:     string(RoleEdge),

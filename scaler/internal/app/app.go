@@ -30,9 +30,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/api/stats"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -89,7 +89,7 @@ type App struct {
 	queueDemand         *demand.QueueDemand
 	publisher           *publisher.Publisher
 	queue               *queueclient.Client
-	bus                 *nc.Bus
+	bus                 *busclient.Bus
 	waker               *wake.Waker
 	jobs                *jobs.Controller
 	triggers            *triggers.Triggers
@@ -148,7 +148,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		TLS:       tlsConf.queue,
 		Log:       options.Log,
 	})
-	a.bus, err = nc.Connect(ctx, nc.Options{
+	a.bus, err = busclient.Connect(ctx, busclient.Options{
 		URLs:     options.BusURLs,
 		Name:     options.Name,
 		Role:     "scaler",

@@ -56,7 +56,7 @@ type Queue interface {
 	ListCallSchedules(ctx context.Context, function string) ([]callview.Schedule, error)
 }
 
-// Bus reaches the leading scaler. *nc.Bus implements it.
+// Bus reaches the leading scaler. *busclient.Bus implements it.
 type Bus interface {
 	// Request sends a request and returns the first reply, or an error if ctx is done first.
 	Request(ctx context.Context, subject string, m proto.Message) ([]byte, error)

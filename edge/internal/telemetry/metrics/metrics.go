@@ -17,7 +17,7 @@ import (
 // their zeros, and thousands of sleeping functions export no gauges at all.
 const gaugeRetention = 5 * time.Minute
 
-// Bus is the part of *nc.Bus that has metrics.
+// Bus is the part of *busclient.Bus that has metrics.
 type Bus interface {
 	Connected() bool
 	// Overruns returns how often messages were dropped because this edge consumed them too slowly.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,7 +14,7 @@ const flushTimeout = 500 * time.Millisecond
 
 // FlushAll asks all edges and the leading scaler to submit their statistics to the queue now. It waits until
 // expectedResponses of them have confirmed that, or flushTimeout has passed.
-func FlushAll(ctx context.Context, bus *nc.Bus, expectedResponses int) {
+func FlushAll(ctx context.Context, bus *busclient.Bus, expectedResponses int) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var responseCount atomic.Int64

@@ -1,9 +1,9 @@
-// Package nc is the NATS client through which the programs use the bus, a server embedded in the queue nodes.
+// Package busclient is the NATS client through which the programs use the bus, a server embedded in the queue nodes.
 //
 // Delivery is best effort: a message may be lost, late, duplicated or reordered. Publishing never blocks, and
 // nothing is buffered while the client is disconnected. Apart from the embedded server, no other package
 // imports NATS.
-package nc
+package busclient
 
 import (
 	"context"
