@@ -233,7 +233,7 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 
 // PullTable reads a queue node's copy of the function table, which has one record per function. It yields
 // pages of the records newer than since, or of all records if since is nil. Each call starts at a different
-// node, and tries the others until one sends a page. Its signature fits table.Follower.Pull.
+// node, and tries the others until one sends a page. Its signature fits functiontable.Follower.Pull.
 func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		c.mu.Lock()

@@ -36,9 +36,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/busclient"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -69,8 +69,8 @@ type App struct {
 	// which tableFollower keeps up to date.
 	queueClient   *queueclient.Client
 	bus           *busclient.Bus
-	functionTable *table.Table
-	tableFollower *table.Follower
+	functionTable *functiontable.Table
+	tableFollower *functiontable.Follower
 	edgeRoster    *events.Roster
 	clusterEdge   *cluster.Edge
 
@@ -142,7 +142,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		options:          options,
 		log:              log.With("edge", options.Name),
 		loadTracker:      load.NewTracker(),
-		functionTable:    table.New(),
+		functionTable:    functiontable.New(),
 		recentAttempts:   &recent.AttemptLog{EdgeName: options.Name},
 		departedReplicas: deadpeer.NewDeparted(),
 		shutdown:         make(chan struct{}),
@@ -196,7 +196,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	})
 	a.setUpDelivery(transport)
 	a.reservedHosts = reservedhosts.New()
-	a.tableFollower = &table.Follower{
+	a.tableFollower = &functiontable.Follower{
 		Table: a.functionTable,
 		Bus:   a.bus,
 		Name:  options.Name,
@@ -278,7 +278,7 @@ func (a *App) newLoadReporter() *load.Reporter {
 
 // applyRecord passes a changed entry of the function table to the edge's components. The function table calls
 // it once for each change, in order.
-func (a *App) applyRecord(e *table.Entry) {
+func (a *App) applyRecord(e *functiontable.Entry) {
 	previousEpoch := a.functions.Epoch()
 	a.proxyResolver.ApplyRecord(e.Record)
 	a.functions.Apply(e.Record, e.Spec)

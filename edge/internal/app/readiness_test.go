@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 func TestStoppingEdgeIsServingForItsDrainDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &App{functionTable: table.New()}
+		a := &App{functionTable: functiontable.New()}
 		admin := a.newAdminHandler(nil)
 		expect := func(when string, wantReady, wantServing bool) {
 			t.Helper()

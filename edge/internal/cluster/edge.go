@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/busclient"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,7 +27,7 @@ type Edge struct {
 	Name           string
 	Bus            *busclient.Bus
 	Roster         *events.Roster // lists the other edges
-	TableFollower  *table.Follower
+	TableFollower  *functiontable.Follower
 	Functions      *replica.Set
 	LoadTracker    *load.Tracker
 	RecentAttempts *recent.AttemptLog

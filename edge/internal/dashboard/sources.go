@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// FunctionTable is the part of *table.Table that a Collector uses.
+// FunctionTable is the part of *functiontable.Table that a Collector uses.
 type FunctionTable interface {
 	// Synced reports whether the edge has received the complete table.
 	Synced() bool

@@ -46,7 +46,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 )
 
 // Options configure the API.
@@ -105,15 +105,15 @@ type Options struct {
 	FunctionTable FunctionTable
 }
 
-// FunctionTable is the edge's copy of the scaler's list of all functions and their replicas. *table.Table implements
-// it.
+// FunctionTable is the edge's copy of the scaler's list of all functions and their replicas. *functiontable.Table
+// implements it.
 type FunctionTable interface {
 	// Synced reports whether the edge has received the complete table.
 	Synced() bool
 	// WaitSynced blocks until Synced is true or ctx is done.
 	WaitSynced(ctx context.Context) error
 	// Get returns the record with the given name.
-	Get(name string) (*table.Entry, bool)
+	Get(name string) (*functiontable.Entry, bool)
 }
 
 // A Handler responds to the authorized requests of one route family.

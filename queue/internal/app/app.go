@@ -22,9 +22,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/busclient"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
@@ -84,10 +84,10 @@ type App struct {
 	busServer     *natsserver.Server
 	node          *raftnode.Node
 	busClient     *busclient.Bus
-	functionTable *table.Table
-	nameResolver  *naming.Resolver   // maps function names to the names under which calls are stored
-	tableFollower *table.Follower    // keeps functionTable equal to the leading scaler's
-	clusterClient *rpc.ClusterClient // makes RPCs to the leading scaler and the other queue nodes
+	functionTable *functiontable.Table
+	nameResolver  *naming.Resolver        // maps function names to the names under which calls are stored
+	tableFollower *functiontable.Follower // keeps functionTable equal to the leading scaler's
+	clusterClient *rpc.ClusterClient      // makes RPCs to the leading scaler and the other queue nodes
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
 	streams       *streams.Service
@@ -121,7 +121,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		return nil, err
 	}
 	c.Log = disk.LimitFullDiskLines(c.Log)
-	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceNeeded: notify.NewSignal()}
+	a := &App{config: c, log: c.Log, functionTable: functiontable.New(), homeNamespaceNeeded: notify.NewSignal()}
 	// Leader returns the latest summary of the function table that the leading scaler has announced.
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {

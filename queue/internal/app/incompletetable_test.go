@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -16,7 +16,7 @@ func TestSubscriberIsNotMissingBeforeTheTableIsComplete(t *testing.T) {
 		leader := c.waitForLeader()
 		c.putFunction("billing", subscribeToOrders(3600, 10))
 		c.awaitSubscribers("billing")
-		api := &streamapi.API{Node: leader.node, Streams: leader.streams, Names: leader.nameResolver, Table: table.New()}
+		api := &streamapi.API{Node: leader.node, Streams: leader.streams, Names: leader.nameResolver, Table: functiontable.New()}
 		for _, want := range []int{http.StatusServiceUnavailable, http.StatusNotFound} {
 			response, err := api.Serve(t.Context(), &wire.StreamRequest{
 				Operation: wire.StreamOperation_STREAM_OPERATION_SUBSCRIBE,

@@ -8,7 +8,7 @@ import (
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -16,7 +16,7 @@ import (
 // onTableChange notifies the dispatcher of a change in the function table. The dispatcher knows a function by
 // the name under which its calls are stored, which can differ from the name in the function table (see
 // package naming).
-func (a *App) onTableChange(entry *table.Entry) {
+func (a *App) onTableChange(entry *functiontable.Entry) {
 	for _, storedName := range a.nameResolver.ApplyTableChange(entry.Record) {
 		a.dispatcher.OnFunctionChanged(storedName)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -19,7 +19,7 @@ const maxReplicaNameLen = 512
 // tableAdapter presents the function table to the dispatcher, which assigns async calls to replicas. The
 // function table lists all functions and their replicas. The leading scaler publishes it.
 type tableAdapter struct {
-	functionTable *table.Table
+	functionTable *functiontable.Table
 	nameResolver  *naming.Resolver
 }
 
@@ -47,7 +47,7 @@ func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
 }
 
 // toDispatchFunction converts an entry of the function table whose calls are stored under storedName.
-func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function {
+func toDispatchFunction(storedName string, entry *functiontable.Entry) dispatch.Function {
 	f := dispatch.Function{
 		Name:      storedName,
 		TableName: entry.Record.GetName(),
@@ -95,7 +95,7 @@ func (a *App) initTableFollower(tlsConfig *tls.Config) {
 		}
 		return a.leadingScalerAddress()
 	}, a.peerAPIAddresses)
-	a.tableFollower = &table.Follower{
+	a.tableFollower = &functiontable.Follower{
 		Table: a.functionTable,
 		Bus:   a.busClient,
 		Name:  a.config.Name,

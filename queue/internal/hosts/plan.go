@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 )
 
 // maxVanished is how many hosts of vanished functions are kept.
@@ -21,7 +21,7 @@ type declaration struct {
 	isIncomplete        bool // the record has problems, so it may lack hosts that the function is meant to have
 }
 
-func declarationOf(e *table.Entry) declaration {
+func declarationOf(e *functiontable.Entry) declaration {
 	record := e.Record
 	sum := sha256.Sum256([]byte(record.GetKind() + "/" + record.GetNamespace() + "/" + record.GetProject()))
 	d := declaration{

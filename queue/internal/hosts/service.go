@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -34,7 +34,7 @@ type Node interface {
 // Service keeps the stored reservations in line with the function table.
 type Service struct {
 	node      Node
-	table     *table.Table
+	table     *functiontable.Table
 	log       *slog.Logger
 	needsPlan notify.Signal
 
@@ -43,7 +43,7 @@ type Service struct {
 }
 
 // New returns a Service that follows functions, which must still be empty.
-func New(node Node, functions *table.Table, log *slog.Logger) *Service {
+func New(node Node, functions *functiontable.Table, log *slog.Logger) *Service {
 	s := &Service{
 		node:      node,
 		table:     functions,
@@ -55,7 +55,7 @@ func New(node Node, functions *table.Table, log *slog.Logger) *Service {
 	return s
 }
 
-func (s *Service) onFunctionChanged(e *table.Entry) {
+func (s *Service) onFunctionChanged(e *functiontable.Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := e.Record.GetName()

@@ -15,8 +15,8 @@ import (
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -49,7 +49,7 @@ func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun)
 		return nil, nil // the job has no callback function
 	}
 	if err := s.config.Table.WaitSynced(ctx); err != nil {
-		return nil, fmt.Errorf("find the completion callback's function: %w", table.ErrNotSynced)
+		return nil, fmt.Errorf("find the completion callback's function: %w", functiontable.ErrNotSynced)
 	}
 	name, err := s.resolveCallbackFunction(target)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -55,7 +55,7 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 			Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "write", Request: []byte(`{}`)}},
 		})
 
-		functions := table.New()
+		functions := functiontable.New()
 		s := &Service{
 			config: Config{
 				Node:       &freshlyElectedNode{visible: fsm.New(jobfsm.Kind), committed: committed},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 )
 
 // readTimeout limits the wait for an up-to-date state.
@@ -28,7 +28,7 @@ type Node interface {
 // Config configures a Service.
 type Config struct {
 	Node  Node
-	Table *table.Table
+	Table *functiontable.Table
 	// StoredName returns the name under which a new call of a function is stored.
 	StoredName func(ctx context.Context, function, workload string) (string, error)
 	// QuotaPercent is the share of runs and schedules that one job, or all anonymous callers together, may use. 0 and

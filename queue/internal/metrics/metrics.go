@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 )
 
 // Node is the part of the Raft node that the Collector reads.
@@ -84,7 +84,7 @@ type Sources struct {
 type Table interface {
 	// Synced reports whether this node has received the complete table.
 	Synced() bool
-	All() []*table.Entry
+	All() []*functiontable.Entry
 }
 
 // Collector is a prometheus.Collector that reads its Sources at each scrape, and keeps no counters of its

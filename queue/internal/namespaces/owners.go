@@ -11,9 +11,9 @@ import (
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/shared/environment"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -27,13 +27,13 @@ type view struct {
 	streams *stream.State
 	workers *workerfsm.State
 	names   *naming.Resolver
-	records []*table.Entry
+	records []*functiontable.Entry
 	// sharesWorkers is set if namespaces trust each other, so that a worker's name may serve all of them.
 	sharesWorkers bool
 	nowUnixMs     int64
 }
 
-func newView(m *fsm.Machine, names *naming.Resolver, records []*table.Entry, nowUnixMs int64) *view {
+func newView(m *fsm.Machine, names *naming.Resolver, records []*functiontable.Entry, nowUnixMs int64) *view {
 	names.LoadHomeNamespace(m)
 	v := &view{
 		machine:   m,
@@ -44,7 +44,7 @@ func newView(m *fsm.Machine, names *naming.Resolver, records []*table.Entry, now
 		records:   records,
 		nowUnixMs: nowUnixMs,
 	}
-	trustsOthers := func(e *table.Entry) bool { return e.Record.GetTrustsOtherNamespaces() }
+	trustsOthers := func(e *functiontable.Entry) bool { return e.Record.GetTrustsOtherNamespaces() }
 	v.sharesWorkers = slices.ContainsFunc(records, trustsOthers)
 	if catalog := v.jobs.Config(); catalog != nil && !catalog.GetNamespacesApart() {
 		v.sharesWorkers = true
@@ -131,7 +131,7 @@ func isWorkload(record *wire.FunctionRecord) bool {
 
 // hasWorkloadOrJob reports whether the leading scaler publishes a workload or a job of the namespace.
 func (v *view) hasWorkloadOrJob(namespace string) bool {
-	isItsWorkload := func(e *table.Entry) bool { return isWorkload(e.Record) && e.Record.GetNamespace() == namespace }
+	isItsWorkload := func(e *functiontable.Entry) bool { return isWorkload(e.Record) && e.Record.GetNamespace() == namespace }
 	isItsJob := func(config *wire.JobConfiguration) bool { return config.GetNamespace() == namespace }
 	return slices.ContainsFunc(v.records, isItsWorkload) || slices.ContainsFunc(v.jobs.Config().GetJobs(), isItsJob)
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/hold"
-	"github.com/slimfaas/slimfaas/shared/table"
 )
 
 // maxLeftovers limits the result of Leftovers.
@@ -48,7 +48,7 @@ type Node interface {
 // Service lists and erases namespaces. The caller must arrange for OnApplied to be called.
 type Service struct {
 	node  Node
-	table *table.Table
+	table *functiontable.Table
 	names *naming.Resolver
 	log   *slog.Logger
 
@@ -62,7 +62,7 @@ type Service struct {
 }
 
 // New returns a Service.
-func New(node Node, functions *table.Table, names *naming.Resolver, log *slog.Logger) *Service {
+func New(node Node, functions *functiontable.Table, names *naming.Resolver, log *slog.Logger) *Service {
 	return &Service{
 		node:             node,
 		table:            functions,

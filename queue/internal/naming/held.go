@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -90,7 +90,7 @@ func IsForeign(record *wire.FunctionRecord, workerNamespace string) bool {
 }
 
 // WaitingWorkload returns a workload against which a name is held, as its stored name or its name in the table.
-func (r *Resolver) WaitingWorkload(name string) (*table.Entry, bool) {
+func (r *Resolver) WaitingWorkload(name string) (*functiontable.Entry, bool) {
 	if e, ok := r.WorkloadOf(name); ok {
 		return e, r.IsHeldAgainst(name, e.Record)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,7 +21,7 @@ const allNamespaces = "*"
 // stored without a suffix (see the package documentation). Until the home namespace is loaded it translates
 // nothing, and neither does a nil Resolver. It is safe for concurrent use and never blocks.
 type Resolver struct {
-	table             *table.Table
+	table             *functiontable.Table
 	latestTableDigest func() *wire.TableDigest
 
 	home                  atomic.Pointer[homeNamespace]
@@ -40,7 +40,7 @@ type Resolver struct {
 // by the leading scaler: the one elected among the processes that watch and scale workloads. digest returns
 // the summary that this scaler recently published along with the table, or nil. The Resolver uses only its
 // list of the Kubernetes namespaces that are watched for functions.
-func NewResolver(t *table.Table, digest func() *wire.TableDigest) *Resolver {
+func NewResolver(t *functiontable.Table, digest func() *wire.TableDigest) *Resolver {
 	return &Resolver{table: t, latestTableDigest: digest, workloadsByTableName: map[string]string{}}
 }
 
@@ -143,7 +143,7 @@ func (r *Resolver) NamespaceOf(m *fsm.Machine, storedName string) string {
 }
 
 // Lookup returns the function table entry of the function that receives the calls stored under storedName.
-func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
+func (r *Resolver) Lookup(storedName string) (*functiontable.Entry, bool) {
 	if e, ok := r.WorkloadOf(storedName); ok && !r.IsHeldAgainst(storedName, e.Record) {
 		return e, true
 	}
@@ -156,7 +156,7 @@ func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 }
 
 // WorkloadOf returns the Kubernetes workload that has a stored name, even if workers hold that name.
-func (r *Resolver) WorkloadOf(storedName string) (*table.Entry, bool) {
+func (r *Resolver) WorkloadOf(storedName string) (*functiontable.Entry, bool) {
 	home, ok := r.loadedHome()
 	if !ok {
 		e, ok := r.table.Get(storedName)
@@ -164,7 +164,7 @@ func (r *Resolver) WorkloadOf(storedName string) (*table.Entry, bool) {
 	}
 	w := home.toWorkload(storedName)
 	qualified := w.qualified()
-	var found *table.Entry
+	var found *functiontable.Entry
 	for _, name := range []string{w.name, qualified} {
 		// The function table briefly has both names after the watched namespaces change.
 		e, ok := r.table.Get(name)

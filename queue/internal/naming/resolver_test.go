@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -26,7 +26,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, machine: fsm.New(worker.Kind)}
-	f.Resolver = NewResolver(table.NewWithoutSpecs(), func() *wire.TableDigest { return f.digest })
+	f.Resolver = NewResolver(functiontable.NewWithoutSpecs(), func() *wire.TableDigest { return f.digest })
 	return f
 }
 

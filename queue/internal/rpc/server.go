@@ -23,8 +23,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -131,7 +131,7 @@ type Config struct {
 	Node       Node
 	Dispatcher Dispatcher
 	// Table is this node's copy of the function table.
-	Table *table.Table
+	Table *functiontable.Table
 	// Names converts between the public names of functions and the names under which their calls are stored.
 	Names        *naming.Resolver
 	TokensByRole map[string]string

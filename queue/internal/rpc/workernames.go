@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -67,7 +67,7 @@ func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 
 // OnFunctionChanged records that a workload has claimed a name, which workers may then no longer use. It must
 // be called for each change to the function table, and never blocks.
-func (s *Server) OnFunctionChanged(e *table.Entry) {
+func (s *Server) OnFunctionChanged(e *functiontable.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		// Also claim the name under which the workload's calls are stored, which may include its namespace.
 		storedName := s.config.Names.StoredName(e.Record.GetName(), e.Record.GetWorkload())
@@ -230,7 +230,7 @@ func (p *workerPlan) recordedNamespace(namespace string) string {
 }
 
 func (s *Server) namespacesTrustEachOther() bool {
-	return slices.ContainsFunc(s.config.Table.All(), func(e *table.Entry) bool {
+	return slices.ContainsFunc(s.config.Table.All(), func(e *functiontable.Entry) bool {
 		return e.Record.GetTrustsOtherNamespaces()
 	})
 }

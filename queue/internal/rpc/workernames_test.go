@@ -9,7 +9,7 @@ import (
 	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -34,7 +34,7 @@ func TestFinishedCallsCloseNameToOtherNamespaces(t *testing.T) {
 		apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeSucceeded})
 	}
 	for _, trust := range []bool{false, true} {
-		functions := table.New()
+		functions := functiontable.New()
 		functions.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1}, TrustsOtherNamespaces: trust})
 		server := &Server{config: Config{Table: functions, Names: naming.NewResolver(functions, nil)}}
 		plan := workerPlan{server: server, homeNamespace: "system"}

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -32,7 +32,7 @@ const (
 // declared is an entry of a function in the table.
 type declared struct {
 	function.ScheduledCall
-	owner *table.Entry
+	owner *functiontable.Entry
 }
 
 func (d declared) deadline() time.Duration {

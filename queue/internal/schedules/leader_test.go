@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -49,7 +49,7 @@ func simulate(t *testing.T, test func(*fixture)) {
 
 // start runs a new Service with an empty function table.
 func (f *fixture) start() {
-	functions := table.New()
+	functions := functiontable.New()
 	f.service = New(Config{
 		Node:           f,
 		Table:          functions,

@@ -19,7 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -36,7 +36,7 @@ type Node interface {
 // Config configures a Service.
 type Config struct {
 	Node  Node
-	Table *table.Table // must still be empty
+	Table *functiontable.Table // must still be empty
 	Names *naming.Resolver
 	// AbsenceTimeout is how long a function may be missing from the table before its schedules are forgotten.
 	AbsenceTimeout time.Duration
@@ -64,7 +64,7 @@ type Service struct {
 func New(c Config) *Service {
 	s := &Service{config: c, changed: notify.NewSignal(), startedAt: time.Now(), holds: map[string]holds{}}
 	known := map[string][]function.ScheduledCall{} // the table calls its listeners one at a time
-	c.Table.OnChange(func(e *table.Entry) {
+	c.Table.OnChange(func(e *functiontable.Entry) {
 		name := e.Record.GetName()
 		entries := entriesOf(e)
 		if len(entries)+len(known[name]) == 0 {
@@ -86,7 +86,7 @@ func New(c Config) *Service {
 	return s
 }
 
-func entriesOf(e *table.Entry) []function.ScheduledCall {
+func entriesOf(e *functiontable.Entry) []function.ScheduledCall {
 	if e.Spec == nil || e.Record.GetDeleted() || e.Record.GetKind() == wire.KindWorker {
 		return nil
 	}

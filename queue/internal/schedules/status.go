@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/overdue"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/cron"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,12 +24,12 @@ type holds struct {
 	isStarting          bool
 	pausedAt            time.Time // zero if the function was already paused when this node first saw it
 	resumedAt           time.Time
-	releasedAt          time.Time // the end of the last table.Entry.WaitsForOthers
+	releasedAt          time.Time // the end of the last functiontable.Entry.WaitsForOthers
 	startEndedAt        time.Time // when isStarting was last true
 }
 
 // after returns the holds after a change of the function.
-func (h holds) after(e *table.Entry, isNew bool, now time.Time) holds {
+func (h holds) after(e *functiontable.Entry, isNew bool, now time.Time) holds {
 	isPaused := e.Record.GetPausedBy() != ""
 	switch {
 	case isPaused && !h.isPaused && !isNew:
@@ -74,7 +74,7 @@ func (h holds) wasPausedAt(t time.Time) bool {
 	return !t.Before(h.pausedAt) && (h.isPaused || t.Before(h.resumedAt))
 }
 
-func (s *Service) holdsOf(f *table.Entry) holds {
+func (s *Service) holdsOf(f *functiontable.Entry) holds {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.holds[f.Record.GetName()]

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	api "github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/environment"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -18,7 +18,7 @@ func (a *API) isNamespace(namespace string) bool {
 	if _, isEnvironment := a.Table.Get(environment.RecordPrefix + namespace); isEnvironment {
 		return true
 	}
-	return slices.ContainsFunc(a.Table.All(), func(e *table.Entry) bool {
+	return slices.ContainsFunc(a.Table.All(), func(e *functiontable.Entry) bool {
 		return e.Record.GetNamespace() == namespace || e.Record.GetOwnNamespace() == namespace
 	})
 }

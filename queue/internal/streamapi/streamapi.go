@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	api "github.com/slimfaas/slimfaas/shared/api/streams"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -34,7 +34,7 @@ type Node interface {
 type API struct {
 	Node    Node
 	Streams *streams.Service
-	Table   *table.Table
+	Table   *functiontable.Table
 	Names   *naming.Resolver
 
 	reads readTimes

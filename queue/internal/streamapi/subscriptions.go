@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	api "github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -141,7 +141,7 @@ func (r *request) subscribe(ctx context.Context) (any, error) {
 
 // checkManualSubscription returns why a request may not subscribe a function to a stream, or "". A request never gives
 // a function messages, or publishers, that its own configuration does not admit.
-func checkManualSubscription(entry *table.Entry, info stream.Info) (reason string) {
+func checkManualSubscription(entry *functiontable.Entry, info stream.Info) (reason string) {
 	spec := entry.Spec
 	declared, isDeclared := spec.StreamSubscription(stream.ShortName(info.Name))
 	hasPrivatePaths := spec.DefaultVisibility != function.Public ||

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,7 +24,7 @@ type declaration struct {
 	joinsOnly  bool // the function may not create streams or change their retention
 }
 
-func declarationOf(entry *table.Entry) declaration {
+func declarationOf(entry *functiontable.Entry) declaration {
 	if entry.Record.GetDeleted() {
 		return declaration{}
 	}
@@ -66,7 +66,7 @@ type declarations struct {
 }
 
 // update records a function's new entry, and reports whether that changes the declarations.
-func (d *declarations) update(entry *table.Entry) (changed bool) {
+func (d *declarations) update(entry *functiontable.Entry) (changed bool) {
 	name, current := entry.Record.GetName(), declarationOf(entry)
 	d.mu.Lock()
 	defer d.mu.Unlock()

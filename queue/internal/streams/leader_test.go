@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 )
 
 // fullDiskNode is a leader whose log accepts no entries.
@@ -31,7 +31,7 @@ func (n *fullDiskNode) Propose(context.Context, []raftcmd.Command) ([]fsm.Result
 }
 
 func TestLeaderWaitsAfterFailingToEndSubscription(t *testing.T) {
-	node, functions := &fullDiskNode{machine: fsm.New(stream.Kind)}, table.New()
+	node, functions := &fullDiskNode{machine: fsm.New(stream.Kind)}, functiontable.New()
 	converge(t, node.machine, parseTable("a:public", 1))
 	functions.MarkSynced()
 	start := time.Now()

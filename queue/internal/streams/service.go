@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -30,7 +30,7 @@ type Node interface {
 // Config holds the dependencies and settings of a Service.
 type Config struct {
 	Node  Node
-	Table *table.Table
+	Table *functiontable.Table
 	Names *naming.Resolver
 	// MaxBytes is the capacity of all streams together, and MaxStreams limits their number.
 	MaxBytes   uint64
@@ -160,7 +160,7 @@ func (s *Service) OnApplied(_ uint64, changes []fsm.Change) {
 }
 
 // OnFunctionChanged takes note of a change in the function table. It never blocks.
-func (s *Service) OnFunctionChanged(entry *table.Entry) {
+func (s *Service) OnFunctionChanged(entry *functiontable.Entry) {
 	if s.declarations.update(entry) {
 		s.requestSync()
 	}

@@ -11,8 +11,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -38,7 +38,7 @@ type Publisher struct {
 	leading   bool
 	epoch     uint64
 	seq       uint64
-	table     *table.Table
+	table     *functiontable.Table
 	records   map[string]*wire.FunctionRecord // newest by name, deletions included
 	deletedAt map[string]time.Time            // time of deletion, by name
 }
@@ -57,7 +57,7 @@ func (p *Publisher) BeginTerm(epoch uint64) {
 	p.epoch = epoch
 	p.seq = 0
 	// The scaler only serves the records, so the table need not decode their specifications.
-	p.table, p.records, p.deletedAt = table.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	p.table, p.records, p.deletedAt = functiontable.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 }
 
 // MarkComplete lets other programs pull the term's table. They drop every function that a pull does not list.

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -148,7 +148,7 @@ func newRecord(name string, wanted int32) *wire.FunctionRecord {
 }
 
 // pull copies everything newer than a version into a table, as a receiver does.
-func pull(t *testing.T, p *publisher.Publisher, receiver *table.Table, since *wire.Version) (*wire.TableDigest, bool) {
+func pull(t *testing.T, p *publisher.Publisher, receiver *functiontable.Table, since *wire.Version) (*wire.TableDigest, bool) {
 	t.Helper()
 	pages, err := p.Pages(since)
 	if err != nil {
@@ -215,7 +215,7 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 		p.Set(newRecord(name, 1))
 	}
 	p.MarkComplete()
-	receiver := table.New()
+	receiver := functiontable.New()
 	digest, full := pull(t, p, receiver, nil)
 	if !full || !receiver.Matches(p.Digest()) || digest.GetLeader() != "scaler-0" || digest.GetLeaderApi() != "here:1" {
 		t.Errorf("first pull: full %v, digest %v", full, digest)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,9 +21,9 @@ func (t *FunctionTable) Synced() bool { return !t.NotSynced }
 func (t *FunctionTable) WaitSynced(context.Context) error { return nil }
 
 // Get finds only the record which says that the workers are unknown.
-func (t *FunctionTable) Get(name string) (*table.Entry, bool) {
+func (t *FunctionTable) Get(name string) (*functiontable.Entry, bool) {
 	if name == wire.WorkersUnknownRecord && time.Now().Before(t.WorkersKnownAt) {
-		return &table.Entry{}, true
+		return &functiontable.Entry{}, true
 	}
 	return nil, false
 }

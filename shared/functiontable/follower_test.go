@@ -1,4 +1,4 @@
-package table
+package functiontable
 
 import (
 	"context"

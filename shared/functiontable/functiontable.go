@@ -1,10 +1,10 @@
-// Package table holds a program's copy of the function table (ADR 4).
+// Package functiontable holds a program's copy of the function table (ADR 4).
 //
 // The table has one record per function. Records are replaced whole, and the higher version wins. A version
 // is the leading scaler's epoch (its term as leader) and a sequence number. A deletion is a record marked as
 // deleted, and a digest is a checksum of the whole table. A read costs an atomic load and a map lookup, and
 // never waits for a writer.
-package table
+package functiontable
 
 import (
 	"context"
