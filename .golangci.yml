@@ -57,7 +57,7 @@ linters:
         - G404 # jitter and sampling need no secrecy
         - G402 # insecure TLS is not used; rule misfires on h2c
         - G101 # subjects and header names are not credentials
-        - G112 # ReadHeaderTimeout is set in shared/serve
+        - G112 # ReadHeaderTimeout is set in shared/httpserver
         - G302 # log files are readable by their group
         - G301 # state directories likewise
         - G306 # and the files in them

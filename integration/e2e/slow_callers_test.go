@@ -18,7 +18,7 @@ import (
 // testSlowHeaders checks that connections that send their header one byte per second are closed at the header timeout,
 // within 6 s, and that other callers are unaffected.
 func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	const headerTimeout = 5 * time.Second // serve.HeaderTimeout
+	const headerTimeout = 5 * time.Second // httpserver.HeaderTimeout
 	conns := harness.OpenConnections(t, c, chaos.ChooseSize(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
 	start := time.Now()
 	var openCount atomic.Int64

@@ -21,13 +21,13 @@ import (
 
 // requestPath lists the directories, with their subdirectories, and the files that a sync request passes through.
 var requestPath = []string{
-	"shared/serve", "shared/util/socket", "edge/internal/proxy", "edge/internal/call", "edge/internal/replica",
+	"shared/httpserver", "shared/util/socket", "edge/internal/proxy", "edge/internal/call", "edge/internal/replica",
 	"edge/internal/wake", "edge/internal/limit", "edge/internal/ports", "edge/internal/route/validate",
 	"edge/internal/deadpeer", "edge/internal/app/settings.go",
 }
 
-// An inventory has the numeric constants of the request path, such as "serve.HeaderTimeout", and the edge's numeric
-// settings, such as "EDGE_IDLE_TIMEOUT".
+// An inventory has the numeric constants of the request path, such as "httpserver.HeaderTimeout", and the edge's
+// numeric settings, such as "EDGE_IDLE_TIMEOUT".
 type inventory struct {
 	expressions map[string]string
 	isScaled    map[string]bool // the constant is passed to timescale.Of

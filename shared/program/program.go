@@ -14,8 +14,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
@@ -96,7 +96,7 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		var cfg C
 		// Only the admin address is needed, so other errors do not matter.
 		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ)
-		return p.reportError(serve.CheckReady(ctx, p.Admin(&cfg)), t)
+		return p.reportError(httpserver.CheckReady(ctx, p.Admin(&cfg)), t)
 	case "version", "--version", "-version":
 		fmt.Fprintln(t.Out, obs.VersionLine(p.Name))
 		fmt.Fprint(t.Err, obs.CommitNote())

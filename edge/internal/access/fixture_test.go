@@ -27,7 +27,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -138,7 +138,7 @@ func startEdge(t *testing.T, settings string) *edge {
 			}
 		},
 		ConfigureCalls: func(h *call.Handler) { h.UpgradeSlots = newSlots() },
-		ConfigureServer: func(o *serve.Options) {
+		ConfigureServer: func(o *httpserver.Options) {
 			o.AdoptsConns = true
 			next := o.Handler
 			o.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -2,7 +2,7 @@ package app
 
 import (
 	"github.com/slimfaas/slimfaas/edge/internal/cluster"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -32,8 +32,8 @@ func (a *App) accessSettings() *wire.AccessSettings {
 	options := a.options
 	workerAddress := options.webSocketAddress()
 	return &wire.AccessSettings{
-		LoopbackOnly: serve.IsLoopbackAddr(options.Listen.PublicAddress) &&
-			(workerAddress == "" || serve.IsLoopbackAddr(workerAddress)),
+		LoopbackOnly: httpserver.IsLoopbackAddr(options.Listen.PublicAddress) &&
+			(workerAddress == "" || httpserver.IsLoopbackAddr(workerAddress)),
 		HasApiKeys:        a.files.callerKeys != nil,
 		PublicData:        a.dataIsPublic,
 		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),

@@ -13,21 +13,21 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 // servers holds the server of each listener.
 type servers struct {
-	public   *serve.Server
-	internal *serve.Server
-	worker   *serve.Server // accepts the workers' WebSocket connections
-	peer     *serve.Server // accepts the calls that other edges forward to those workers
-	admin    *serve.Server
+	public   *httpserver.Server
+	internal *httpserver.Server
+	worker   *httpserver.Server // accepts the workers' WebSocket connections
+	peer     *httpserver.Server // accepts the calls that other edges forward to those workers
+	admin    *httpserver.Server
 }
 
-func (s *servers) all() []*serve.Server {
-	return []*serve.Server{s.public, s.internal, s.worker, s.peer, s.admin}
+func (s *servers) all() []*httpserver.Server {
+	return []*httpserver.Server{s.public, s.internal, s.worker, s.peer, s.admin}
 }
 
 // buildServers registers the routes and metrics, and creates the servers for the listeners.
@@ -38,22 +38,22 @@ func (a *App) buildServers() {
 	registry := obs.NewRegistry("edge")
 	metricsHandler := obs.Handler(registry, a.log)
 	syncHandler := a.newSyncHandler()
-	a.servers.internal = serve.New(a.internalServerOptions())
+	a.servers.internal = httpserver.New(a.internalServerOptions())
 	a.registerRoutes(syncHandler, metricsHandler)
 
 	if a.options.Listen.EventLoop {
 		a.eventLoops = eventloop.New(eventloop.Options{API: a.api, Calls: syncHandler, Pool: a.replicaPool, Log: a.log})
 	}
 	publicOptions := a.publicServerOptions()
-	a.servers.public = serve.New(publicOptions)
+	a.servers.public = httpserver.New(publicOptions)
 	a.setUpPorts(syncHandler)
 	a.servers.worker = a.newWorkerServer(publicOptions)
-	a.servers.admin = serve.New(serve.Options{
+	a.servers.admin = httpserver.New(httpserver.Options{
 		Name:       "admin",
 		Handler:    a.projects.WithReloadRoute(a.newAdminHandler(metricsHandler)),
 		Log:        a.log,
 		HTTP1Only:  true,
-		Retirement: &serve.Retirement{},
+		Retirement: &httpserver.Retirement{},
 	})
 
 	registry.MustRegister(
@@ -83,9 +83,9 @@ func (a *App) newMetricsCollector() *metrics.Collector {
 }
 
 // callerServerOptions returns the options from which those of the public and the internal listener start.
-func (a *App) callerServerOptions() serve.Options {
+func (a *App) callerServerOptions() httpserver.Options {
 	options := a.options
-	serverOptions := serve.Options{
+	serverOptions := httpserver.Options{
 		Log:          a.log,
 		MaxConns:     options.Listen.MaxConnections,
 		IdleTimeout:  options.Listen.IdleTimeout,
@@ -109,7 +109,7 @@ func (a *App) callerServerOptions() serve.Options {
 	return serverOptions
 }
 
-func (a *App) publicServerOptions() serve.Options {
+func (a *App) publicServerOptions() httpserver.Options {
 	options := a.callerServerOptions()
 	options.Name = "public"
 	options.Handler = a.api.PublicHandler()
@@ -126,7 +126,7 @@ func (a *App) publicServerOptions() serve.Options {
 	return options
 }
 
-func (a *App) internalServerOptions() serve.Options {
+func (a *App) internalServerOptions() httpserver.Options {
 	options := a.callerServerOptions()
 	options.Name = "internal"
 	options.Handler = a.api.InternalHandler()
@@ -136,19 +136,19 @@ func (a *App) internalServerOptions() serve.Options {
 }
 
 // newWorkerServer registers /ws and returns the workers' own server, which has the public one's TLS and limits.
-func (a *App) newWorkerServer(publicOptions serve.Options) *serve.Server {
+func (a *App) newWorkerServer(publicOptions httpserver.Options) *httpserver.Server {
 	routes := workerapi.Routes{
 		Hub:              a.workerHub,
 		AllowAnyone:      a.options.Workers.AllowAnyone,
 		OnPublicListener: a.options.Workers.OnPublicListener,
 	}
-	return serve.New(serve.Options{
+	return httpserver.New(httpserver.Options{
 		Name:          "websocket",
 		Handler:       workerapi.Register(a.api, routes),
 		Log:           a.log,
 		HTTP1Only:     true,
 		TLS:           publicOptions.TLS,
-		Retirement:    &serve.Retirement{},
+		Retirement:    &httpserver.Retirement{},
 		MaxConns:      publicOptions.MaxConns,
 		MaxPerAddress: publicOptions.MaxPerAddress,
 		Unlimited:     publicOptions.Unlimited,

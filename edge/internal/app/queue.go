@@ -12,8 +12,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/shared/busclient"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
@@ -87,7 +87,7 @@ func CheckQueueURLs(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool,
 		case hasTLS:
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s requires TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
-		case serve.IsLoopbackAddr(u.Host):
+		case httpserver.IsLoopbackAddr(u.Host):
 		case links.Insecure:
 			sendsPlaintextRemotely = true
 		default:

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -47,8 +47,8 @@ func (p *servingProbe) outlastDelay(ctx context.Context, delay time.Duration) {
 
 // newAdminHandler returns the probes, the metrics and the profiles.
 func (a *App) newAdminHandler(metrics http.Handler) http.Handler {
-	admin := serve.Admin{Ready: a.checkReady, Metrics: metrics, Profile: a.options.Listen.EnablePprof}.Handler()
-	serving := serve.Admin{Ready: a.checkServing}.Handler()
+	admin := httpserver.Admin{Ready: a.checkReady, Metrics: metrics, Profile: a.options.Listen.EnablePprof}.Handler()
+	serving := httpserver.Admin{Ready: a.checkServing}.Handler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ready" && r.URL.Query().Get("check") == "serving" {
 			serving.ServeHTTP(w, r)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -15,8 +15,8 @@ import (
 const drainPollInterval = 50 * time.Millisecond
 
 // retirement returns the rule for the connections of callers.
-func (a *App) retirement() *serve.Retirement {
-	return &serve.Retirement{
+func (a *App) retirement() *httpserver.Retirement {
+	return &httpserver.Retirement{
 		MaxAge:      a.options.Listen.MaxConnectionAge,
 		MaxAgeHTTP2: a.options.Listen.MaxConnectionAgeHTTP2,
 		Postpones:   a.functions.AwaitsNewAddress, // a publisher's new connection would be held
@@ -27,7 +27,7 @@ func (a *App) retirement() *serve.Retirement {
 // retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no
 // other edge has this one's workers.
 func (a *App) retireConns() {
-	for _, s := range []*serve.Server{a.servers.public, a.servers.internal, a.servers.worker, a.servers.admin} {
+	for _, s := range []*httpserver.Server{a.servers.public, a.servers.internal, a.servers.worker, a.servers.admin} {
 		s.RetireConns()
 	}
 }

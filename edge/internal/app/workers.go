@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
@@ -82,7 +82,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		// Session returns the ID of the edge's session with the queue, and whether the edge is connected now.
 		Session: func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
 	})
-	serverOptions := serve.Options{
+	serverOptions := httpserver.Options{
 		Name:           "peers",
 		Handler:        a.workerHub.PeerHandler(peerToken),
 		Log:            a.log,
@@ -95,7 +95,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 	}
 	poolOptions := upstream.Options{
 		MaxIdlePerAddress:    512,
-		IdleTimeout:          serve.IdleTimeout / 2,
+		IdleTimeout:          httpserver.IdleTimeout / 2,
 		MaxHeaderBytes:       maxPeerHeaderBytes,
 		DiscardsUnreadBodies: true,
 		OnDial:               socket.WatchPeer,
@@ -104,7 +104,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		serverOptions.TLS = a.files.tls.Server(tlsconf.Names("edge"))
 		poolOptions.TLS = a.files.tls.Client(tlsconf.Names("edge"))
 	}
-	a.servers.peer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
+	a.servers.peer, a.peerPool = httpserver.New(serverOptions), upstream.NewPool(poolOptions)
 	return &worker.Transport{Hub: a.workerHub, Replicas: a.replicaPool, Peers: a.peerPool, Token: peerToken}, nil
 }
 
@@ -119,7 +119,7 @@ func (a *App) listenForPeers(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading EDGE_PEER_ADDRESS: %w", err)
 	}
-	if a.files.tls == nil && !a.options.Links.Insecure && !serve.IsLoopbackAddr(address) {
+	if a.files.tls == nil && !a.options.Links.Insecure && !httpserver.IsLoopbackAddr(address) {
 		host = "127.0.0.1" // checkQueueURLs allows only a local queue in this case, so all edges are local too
 	}
 	err = a.servers.peer.Listen(ctx, net.JoinHostPort(host, port))

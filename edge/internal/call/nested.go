@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // nestedOrigin returns the function that has sent the request, if the called function takes only nested calls.
@@ -31,6 +31,6 @@ func isFromGroupHolder(ctx context.Context, f *replica.Function, caller netip.Ad
 }
 
 func connOf(r *http.Request) sockowner.Conn {
-	client, server := serve.ConnEnds(r)
+	client, server := httpserver.ConnEnds(r)
 	return sockowner.Conn{Client: client, Server: server}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
@@ -113,7 +113,7 @@ func (p path) open(t *testing.T) (e *edgetest.Edge, caller, server peer) {
 	replicaListener := listen(t)
 	e = edgetest.Start(t, edgetest.Config{
 		FastPath: p.isFast,
-		ConfigureServer: func(o *serve.Options) {
+		ConfigureServer: func(o *httpserver.Options) {
 			o.PeerSilence = -1
 			if p.isTLS {
 				withCertificate := httptest.NewTLSServer(nil)

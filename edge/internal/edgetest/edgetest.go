@@ -29,7 +29,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -42,7 +42,7 @@ type Edge struct {
 	RequestCounters *counters.Requests
 	API             *httpapi.API
 	Calls           *call.Handler
-	Server          *serve.Server
+	Server          *httpserver.Server
 	Loops           *eventloop.Loops // nil without the fast path, and on systems other than Linux
 	Stop            func()           // shuts the edge down gracefully, and waits for it
 }
@@ -54,7 +54,7 @@ type Config struct {
 	// ConfigureAPI, ConfigureCalls and ConfigureServer, if not nil, modify the default options.
 	ConfigureAPI    func(*httpapi.Options)
 	ConfigureCalls  func(*call.Handler)
-	ConfigureServer func(*serve.Options)
+	ConfigureServer func(*httpserver.Options)
 	// BusyThreshold is the fraction of time that an event loop may spend working before another loop is
 	// started. Zero means the default.
 	BusyThreshold float64
@@ -111,7 +111,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	api.Handle(route.Function, callHandler.Serve)
 	statusapi.Register(api)
 	statusapi.RegisterHealth(api, func() error { return nil }, nil) // always ready, and no /metrics route
-	serverOptions := serve.Options{
+	serverOptions := httpserver.Options{
 		// Plain enables the fast path.
 		Name:                  "public",
 		Handler:               api.PublicHandler(),
@@ -138,7 +138,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	if config.ConfigureServer != nil {
 		config.ConfigureServer(&serverOptions)
 	}
-	server := serve.New(serverOptions)
+	server := httpserver.New(serverOptions)
 	if err := server.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/data"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
@@ -114,7 +114,7 @@ func (a *API) AwaitAddress(r *http.Request, info *RequestInfo) bool {
 		info.hasAwaitedAddress = a.addressWaiter.Wait(r.Context(), a.Functions, &info.Caller)
 	case !a.isGateway(info.Caller.Addr):
 		info.hasAwaitedAddress = a.addressWaiter.WaitForPublisher(r.Context(), a.Functions, &info.Caller,
-			serve.ConnOpenedAt(r))
+			httpserver.ConnOpenedAt(r))
 	}
 	return info.hasAwaitedAddress
 }

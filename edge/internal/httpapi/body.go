@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -44,7 +44,7 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	// BodyOf returns the body if the server has already buffered all of it. Its length was checked above.
 	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
 		// MaxBytesReader needs the server's own writer to close the connection when the limit is exceeded.
-		r.Body = http.MaxBytesReader(serve.BaseWriter(info.writer.ResponseWriter), r.Body, maxBytes)
+		r.Body = http.MaxBytesReader(httpserver.BaseWriter(info.writer.ResponseWriter), r.Body, maxBytes)
 	}
 	return true
 }

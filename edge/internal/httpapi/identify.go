@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // callerIdentity is the result of applying the access rules to a request's caller and host name.
@@ -50,7 +50,7 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		rules.EdgeHostNames = []string{info.strictOriginsExemption.host}
 		isCacheable = false
 	}
-	connCache := serve.ConnCache(r)
+	connCache := httpserver.ConnCache(r)
 	if isCacheable && connCache != nil {
 		cached, ok := connCache.Load().(*callerIdentity)
 		if ok && cached.inputs == inputs && rules.IsCurrent(&cached.caller) {
@@ -66,7 +66,7 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		inputs = identityInputs{request.Host, request.FetchSite, request.Origin, request.UserAgent}
 	}
 	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
-	if _, isAlias := serve.ConnTag(r).(projects.IPv6Alias); isAlias {
+	if _, isAlias := httpserver.ConnTag(r).(projects.IPv6Alias); isAlias {
 		request.PeerAddr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	isFromRelay := a.describePort(&request, info.portConn)

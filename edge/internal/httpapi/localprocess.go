@@ -6,11 +6,11 @@ import (
 	"strconv"
 
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// What serve.ConnMark holds. A connection starts with 0, before its process has been looked for.
+// What httpserver.ConnMark holds. A connection starts with 0, before its process has been looked for.
 const (
 	connOfOtherProcess = iota + 1
 	connOfInternalProcess
@@ -23,8 +23,8 @@ func (a *API) FindLocalProcess(r *http.Request, info *RequestInfo) bool {
 	if !info.Caller.MayBeLocalProcess() || r.Context().Err() != nil {
 		return false
 	}
-	if mark := serve.ConnMark(r); mark.Load() == 0 {
-		client, server := serve.ConnEnds(r)
+	if mark := httpserver.ConnMark(r); mark.Load() == 0 {
+		client, server := httpserver.ConnEnds(r)
 		group, err := a.LocalProcesses.Find(r.Context(), sockowner.Conn{Client: client, Server: server})
 		switch {
 		case err != nil: // this request is external, and the next one looks again
@@ -43,7 +43,7 @@ func (a *API) recallLocalProcess(r *http.Request, info *RequestInfo) bool {
 	if !info.Caller.MayBeLocalProcess() {
 		return false
 	}
-	switch mark := serve.ConnMark(r); {
+	switch mark := httpserver.ConnMark(r); {
 	case a.LocalProcesses == nil || mark == nil || mark.Load() == connOfOtherProcess:
 		info.Caller.RuleOutLocalProcess()
 	case mark.Load() == connOfInternalProcess:

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/environment"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -98,7 +98,7 @@ func (a *API) AwaitEnvironment(r *http.Request, info *RequestInfo, differsIn fun
 		a.Functions.NamespaceOf(caller.Addr) != "" {
 		return false
 	}
-	query := replica.NewPodQuery{Addr: caller.Addr, ConnectedAt: serve.ConnOpenedAt(r), DiffersIn: differsIn}
+	query := replica.NewPodQuery{Addr: caller.Addr, ConnectedAt: httpserver.ConnOpenedAt(r), DiffersIn: differsIn}
 	hasWaited, hasTimedOut := a.addressWaiter.WaitForNewPod(r.Context(), a.Functions, query)
 	info.hasAwaitedEnvironment = hasWaited
 	info.hasAwaitedAddress = info.hasAwaitedAddress || hasTimedOut

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// A PortConn is the tag of a connection that arrived on a function's HTTP port (see serve.Server.Adopt). All its
+// A PortConn is the tag of a connection that arrived on a function's HTTP port (see httpserver.Server.Adopt). All its
 // requests go to that function, as they would under the function's host name.
 type PortConn struct {
 	Function string

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // PublicHandler returns the handler of the public listener.
@@ -65,7 +65,7 @@ func (a *API) beginRequest(
 		writer:             responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
 	info.writer.info = info
-	switch tag := serve.ConnTag(r).(type) {
+	switch tag := httpserver.ConnTag(r).(type) {
 	case *PortConn:
 		info.portConn = tag
 	case *projects.Port:

@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -59,7 +59,7 @@ func start(t *testing.T, config edgetest.Config) *fixture {
 		}
 	}
 	configureServer := config.ConfigureServer
-	config.ConfigureServer = func(o *serve.Options) {
+	config.ConfigureServer = func(o *httpserver.Options) {
 		o.AdoptsConns = true
 		if configureServer != nil {
 			configureServer(o)

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -55,7 +55,7 @@ func TestHTTPPortSendsEverythingToItsFunction(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]edgetest.Config{
 		"net/http": {}, "fast path": {FastPath: true},
-		"public listener with TLS": {ConfigureServer: func(o *serve.Options) {
+		"public listener with TLS": {ConfigureServer: func(o *httpserver.Options) {
 			o.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, io.EOF }}
 		}},
 	} {
@@ -127,7 +127,7 @@ func TestKeepAliveConnectionDoesNotOutliveGrant(t *testing.T) {
 
 func TestHTTPPortsShareConnectionLimit(t *testing.T) {
 	t.Parallel()
-	f := start(t, edgetest.Config{FastPath: true, ConfigureServer: func(o *serve.Options) { o.MaxConns = 1 }})
+	f := start(t, edgetest.Config{FastPath: true, ConfigureServer: func(o *httpserver.Options) { o.MaxConns = 1 }})
 	grant := &wire.PortGrant{Port: freePort(t)}
 	f.open(record("web", startWeb(t, "web"), grant))
 	f.dial(external, portOf(f.Addr))

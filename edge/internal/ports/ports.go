@@ -33,7 +33,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -48,7 +48,7 @@ type Options struct {
 	Allowed function.PortRanges
 	// Calls serves the TCP ports, and HTTPServer the HTTP ports.
 	Calls      *call.Handler
-	HTTPServer *serve.Server
+	HTTPServer *httpserver.Server
 	// OnChange is called when Report has something new.
 	OnChange func()
 	Log      *slog.Logger
@@ -223,7 +223,7 @@ func (m *Manager) openListener(ctx context.Context, host string, g grant) error 
 	m.listeners[g.port.Number] = l
 	go func() {
 		defer close(l.done)
-		err := serve.AcceptUntilDone(ctx, socket.(*net.TCPListener), func(c *net.TCPConn) { m.serve(c, l.grant.Load()) })
+		err := httpserver.AcceptUntilDone(ctx, socket.(*net.TCPListener), func(c *net.TCPConn) { m.serve(c, l.grant.Load()) })
 		if err != nil {
 			m.Log.Warn("function port failed; reopening it", "port", g.port.Number, "err", err)
 			notify.Sleep(ctx, listenRetryInterval)

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -56,7 +56,7 @@ func TestRelayKeepsThreeForwardingHeaders(t *testing.T) {
 	t.Cleanup(server.Close)
 	for name, config := range map[string]edgetest.Config{
 		"net/http": {}, "event loop": {FastPath: true},
-		"fast path": {ConfigureServer: func(o *serve.Options) { o.Plain = true }},
+		"fast path": {ConfigureServer: func(o *httpserver.Options) { o.Plain = true }},
 	} {
 		f := start(t, config)
 		grant := &wire.PortGrant{Port: freePort(t)}

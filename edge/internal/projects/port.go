@@ -15,7 +15,7 @@ import (
 // resolve localhost only to ::1. They count as 127.0.0.1, so that settings need not list both addresses.
 type IPv6Alias struct{}
 
-// Port is the port of a stack or project, and the tag of its connections (see serve.ConnTag).
+// Port is the port of a stack or project, and the tag of its connections (see httpserver.ConnTag).
 type Port struct {
 	names atomic.Pointer[wire.LocalProject]
 	close func()

@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -94,7 +94,7 @@ func listen(ctx context.Context, host string, port int) (*net.TCPListener, error
 }
 
 // Run passes the connections of all ports to server until ctx is done, and then closes the ports.
-func (s *Set) Run(ctx context.Context, server *serve.Server) {
+func (s *Set) Run(ctx context.Context, server *httpserver.Server) {
 	if s == nil {
 		return
 	}
@@ -121,11 +121,11 @@ func (s *Set) Run(ctx context.Context, server *serve.Server) {
 }
 
 // accept passes the connections of a listener to server, with a tag. stop closes the listener.
-func (s *Set) accept(ctx context.Context, server *serve.Server, listener *net.TCPListener, tag any) (stop func()) {
+func (s *Set) accept(ctx context.Context, server *httpserver.Server, listener *net.TCPListener, tag any) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var accepting sync.WaitGroup
 	accepting.Go(func() {
-		if err := serve.AcceptUntilDone(ctx, listener, func(c *net.TCPConn) { server.AdoptAsOwn(c, tag) }); err != nil {
+		if err := httpserver.AcceptUntilDone(ctx, listener, func(c *net.TCPConn) { server.AdoptAsOwn(c, tag) }); err != nil {
 			s.opts.Log.Error("local port failed; restart SlimFaas", "address", listener.Addr().String(), "err", err)
 		}
 	})
@@ -135,7 +135,7 @@ func (s *Set) accept(ctx context.Context, server *serve.Server, listener *net.TC
 	}
 }
 
-func (s *Set) load(ctx context.Context, server *serve.Server) reloadResult {
+func (s *Set) load(ctx context.Context, server *httpserver.Server) reloadResult {
 	var wanted wire.LocalProjects
 	text, err := os.ReadFile(s.opts.File)
 	if err == nil {
@@ -158,7 +158,7 @@ func (s *Set) load(ctx context.Context, server *serve.Server) reloadResult {
 	return reloadResult{portErrors: portErrors}
 }
 
-func (s *Set) openPort(ctx context.Context, server *serve.Server, number int, names *wire.LocalProject) error {
+func (s *Set) openPort(ctx context.Context, server *httpserver.Server, number int, names *wire.LocalProject) error {
 	listener, err := listen(ctx, "127.0.0.1", number)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // errResponseDone stops reads of the request body after the function has responded without reading all of it.
@@ -176,7 +176,7 @@ func (x *exchange) decideKeepAlive(status int) {
 	case x.bodyTooSlow.Load(), x.bodyUnreadable.Load(), unreadBytes > maxDiscardBytes:
 	case x.bodyBytesRead.Load() == 0 && x.inboundHeaderInfo.Header["Expect"] != nil:
 		// the caller is waiting for 100 Continue
-	case x.inbound.ContentLength >= 0 && serve.CanDiscardBody(x.inbound):
+	case x.inbound.ContentLength >= 0 && httpserver.CanDiscardBody(x.inbound):
 		x.serverDiscardsBody = true
 		return
 	case x.tryDrainBody(status):
@@ -284,9 +284,9 @@ func (x *exchange) finishBody() {
 		return
 	}
 	if x.serverDiscardsBody && !x.bodyComplete.Load() {
-		serve.StopReading(x.inbound)
+		httpserver.StopReading(x.inbound)
 		if x.waitForBodyReader(readerStopTimeout) {
-			serve.DiscardBody(x.inbound, serverDiscardTimeout)
+			httpserver.DiscardBody(x.inbound, serverDiscardTimeout)
 			return
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // FuzzFields checks that any request header is forwarded as exactly one valid header: ordinary fields are

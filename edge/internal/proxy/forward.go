@@ -33,8 +33,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 var errHeaderTimeout = errors.New("timeout awaiting response headers")
@@ -131,7 +131,7 @@ type exchange struct {
 	callerIdleTimeout  time.Duration                      // see Forwarder.CallerIdleTimeout; function.Never disables it
 	inbound            *http.Request                      // the caller's request
 	trailer            http.Header                        // request trailers to forward; see declaredTrailers
-	disconnectWatch    serve.Watch                        // detects a caller's disconnect, where possible
+	disconnectWatch    httpserver.Watch                   // detects a caller's disconnect, where possible
 	writer             deadlineWriter                     // used for HTTP/1 callers only
 	inlineBody         []byte                             // a fully buffered request body, sent with the header
 	body               io.ReadCloser                      // a streamed request body, or nil

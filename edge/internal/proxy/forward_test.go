@@ -26,14 +26,14 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // fastPathEnv is set when this package's tests run a second time with the server's fast path, its own parser
-// for simple requests. serve.Options.Plain turns the fast path on.
+// for simple requests. httpserver.Options.Plain turns the fast path on.
 const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
 func TestPackageAgainOnFastPath(t *testing.T) {
@@ -113,12 +113,12 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			FailoverTimeout: p.callTimeout,
 		})
 	})
-	if socket.IsSimulated() { // the features of package serve need real sockets
+	if socket.IsSimulated() { // the features of package httpserver need real sockets
 		p.addr = startFunction(t, p.handler.ServeHTTP)
 		p.url = "http://" + p.addr
 		return p
 	}
-	srv := serve.New(serve.Options{
+	srv := httpserver.New(httpserver.Options{
 		Name:  "test",
 		Plain: os.Getenv(fastPathEnv) != "",
 		Log:   slog.New(slog.DiscardHandler),

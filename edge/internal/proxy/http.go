@@ -9,8 +9,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/serve"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // serveHTTP forwards a request that is not gRPC.
@@ -97,7 +97,7 @@ func (f *Forwarder) attemptRequest(
 	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.
-		serve.MarkDetachable(r)
+		httpserver.MarkDetachable(r)
 	}
 	return false
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // NTLM and Negotiate log in a connection, so whoever uses it next acts as that user. The pool therefore never takes
@@ -40,7 +40,7 @@ type boundConn struct {
 	address        string
 }
 
-// boundConns holds the replica connections of one caller's connection. It is that connection's serve.ConnResource.
+// boundConns holds the replica connections of one caller's connection. It is that connection's httpserver.ConnResource.
 type boundConns struct {
 	mu         sync.Mutex // guards all below, which the streams of an HTTP/2 connection share
 	conns      []boundConn
@@ -111,7 +111,7 @@ func (b *boundConns) Close() error {
 
 // ensureBoundConns returns the boundConns of the connection of r, or nil if that has ended.
 func ensureBoundConns(r *http.Request) *boundConns {
-	conns, _ := serve.ConnResource(r, func() io.Closer {
+	conns, _ := httpserver.ConnResource(r, func() io.Closer {
 		return &boundConns{handshakes: map[loginKey]*handshake{}}
 	}).(*boundConns)
 	return conns
@@ -129,7 +129,7 @@ func loginKeyOf(r *http.Request, fn *replica.Function, viaProxy bool) loginKey {
 // boundConnsFor returns the connections that r may use, or nil. The next request of a proxy may come from
 // anybody, so it gets a bound connection only to continue a handshake.
 func boundConnsFor(r *http.Request, viaProxy bool) *boundConns {
-	conns, _ := serve.ConnResource(r, nil).(*boundConns)
+	conns, _ := httpserver.ConnResource(r, nil).(*boundConns)
 	if conns != nil && viaProxy && !header.HasConnectionLogin(r.Header) {
 		return nil
 	}

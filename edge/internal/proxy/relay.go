@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // relayResponse streams a response and its trailers to the caller. It flushes whenever bufferedBytes reports

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // responseKind is what a drain may do with a response that is not gRPC.

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // Limits on a call that the event loop serves. A call that exceeds them continues on a goroutine.

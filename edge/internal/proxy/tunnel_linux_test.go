@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // tunnelEnd is the caller's or the function's end of an upgraded connection.
@@ -35,7 +35,7 @@ func openTunnel(t *testing.T, useTLS bool) (caller, function tunnelEnd) {
 	if useTLS {
 		withCertificate := httptest.NewTLSServer(nil)
 		withCertificate.Close()
-		config.ConfigureServer = func(o *serve.Options) { o.TLS = withCertificate.TLS }
+		config.ConfigureServer = func(o *httpserver.Options) { o.TLS = withCertificate.TLS }
 	}
 	e := edgetest.Start(t, config, startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
 		if _, err := r.Peek(1); err != nil {

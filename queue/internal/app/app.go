@@ -23,8 +23,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
@@ -92,8 +92,8 @@ type App struct {
 	dispatcher    *dispatch.Dispatcher
 	streams       *streams.Service
 	backlog       *backlog.Sampler
-	apiServer     *serve.Server
-	adminServer   *serve.Server
+	apiServer     *httpserver.Server
+	adminServer   *httpserver.Server
 
 	// openedNode is nil until node is open, and then equals it. It is for the TLS handshakes on the bus
 	// routes, which can run while New is still opening node.

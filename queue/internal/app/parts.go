@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
 	"github.com/slimfaas/slimfaas/shared/busclient"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/obs"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -165,7 +165,7 @@ func (a *App) registerCallbacks(hostService *hosts.Service, scheduleService *sch
 }
 
 func (a *App) listenAPI(ctx context.Context, admin *rpc.Admin, linkTLS linkTLSConfigs) error {
-	a.apiServer = serve.New(serve.Options{
+	a.apiServer = httpserver.New(httpserver.Options{
 		Name:       "api",
 		Handler:    a.closeIfMisdirected(a.rpcServer.Handler(admin)),
 		Log:        a.log,
@@ -188,10 +188,10 @@ func (a *App) listenAdmin(ctx context.Context) error {
 		Names:            a.nameResolver,
 		ScheduleStatuses: a.rpcServer.ScheduleStatuses,
 	}))
-	a.adminServer = serve.New(serve.Options{
+	a.adminServer = httpserver.New(httpserver.Options{
 		Name: "admin",
 		Log:  a.log,
-		Handler: serve.Admin{
+		Handler: httpserver.Admin{
 			Health:  a.checkHealth,
 			Ready:   a.checkReady,
 			Metrics: obs.Handler(registry, a.log),

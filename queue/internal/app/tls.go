@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/rpc"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -29,10 +29,10 @@ func (a *App) openTLS() (err error) {
 	var errs []error
 	reachableRemotely := false
 	for _, listener := range listeners {
-		if err := serve.RefuseInsecure(listener.address, c.Insecure); err != nil {
+		if err := httpserver.RefuseInsecure(listener.address, c.Insecure); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", listener.name, err))
 		}
-		reachableRemotely = reachableRemotely || !serve.IsLoopbackAddr(listener.address)
+		reachableRemotely = reachableRemotely || !httpserver.IsLoopbackAddr(listener.address)
 	}
 	if reachableRemotely && len(errs) == 0 {
 		a.log.Warn("internal connections are not encrypted and are reachable from other machines (allowed by QUEUE_INSECURE)")

@@ -11,7 +11,7 @@ import (
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -25,7 +25,7 @@ var _ wireconnect.JobServiceHandler = (*Server)(nil)
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {
-	role := serve.CallerRole(ctx)
+	role := httpserver.CallerRole(ctx)
 	changes := r.Msg.GetChanges()
 	if len(changes) == 0 || len(changes) > wire.MaxBatchOps {
 		return nil, connect.NewError(connect.CodeInvalidArgument,

@@ -9,7 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -140,7 +140,7 @@ var rolesByProcedure = map[string][]string{
 }
 
 func (roleInterceptor) authorize(ctx context.Context, procedure string) error {
-	role := serve.CallerRole(ctx)
+	role := httpserver.CallerRole(ctx)
 	if slices.Contains(rolesByProcedure[procedure], role) {
 		return nil
 	}

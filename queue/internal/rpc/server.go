@@ -24,7 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
 	"github.com/slimfaas/slimfaas/queue/internal/streams"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -241,7 +241,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewStreamServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
-	return serve.RequireToken(s.config.TokensByRole, withEdgeStreamBuffers(mux))
+	return httpserver.RequireToken(s.config.TokensByRole, withEdgeStreamBuffers(mux))
 }
 
 // NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -52,7 +52,7 @@ func (s *Server) HandIn(
 	ctx context.Context, r *connect.Request[wire.StatsReport],
 ) (*connect.Response[wire.StatsReceipt], error) {
 	report := r.Msg
-	if err := validateStatsReport(serve.CallerRole(ctx), report); err != nil {
+	if err := validateStatsReport(httpserver.CallerRole(ctx), report); err != nil {
 		return nil, err
 	}
 	var hasNoStats bool

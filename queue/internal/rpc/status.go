@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -32,7 +32,7 @@ func (s *Server) Facts(
 			return nil, s.toRPCError(err)
 		}
 	}
-	role := serve.CallerRole(ctx)
+	role := httpserver.CallerRole(ctx)
 	resp := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
 	s.config.Node.View(func(m *fsm.Machine) {
 		resp.AppliedIndex = m.AppliedIndex()
@@ -94,7 +94,7 @@ func (s *Server) Demand(
 	if err != nil {
 		return nil, s.NotLeader()
 	}
-	if serve.CallerRole(ctx) == RoleScaler { // a standby does not poll
+	if httpserver.CallerRole(ctx) == RoleScaler { // a standby does not poll
 		s.leadingScalerSeenAt.Store(new(time.Now()))
 	}
 	seenAt := s.leadingScalerSeenAt.Load()

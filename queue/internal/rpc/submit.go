@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/streamapi"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -28,7 +28,7 @@ func (s *Server) Submit(
 		return nil, connect.NewError(connect.CodeInvalidArgument,
 			fmt.Errorf("%d operations, more than %d", len(ops), maxOpsPerSubmit))
 	}
-	role := serve.CallerRole(ctx)
+	role := httpserver.CallerRole(ctx)
 	if err := authorizeOps(role, ops); err != nil {
 		return nil, err
 	}

@@ -32,10 +32,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
@@ -94,7 +94,7 @@ type App struct {
 	jobs                *jobs.Controller
 	triggers            *triggers.Triggers
 	controller          *controller.Controller
-	api, admin          *serve.Server
+	api, admin          *httpserver.Server
 	tls                 *tlsconf.Files // nil if internal connections are unencrypted
 	leaderLockMayBeFree notify.Signal
 	// pausesChanged is signalled when the paused functions should be read again.
@@ -199,10 +199,10 @@ func New(ctx context.Context, options Options) (*App, error) {
 // returns an error, neither is left open.
 func (a *App) listen(ctx context.Context, tlsConf tlsConfigs) (string, error) {
 	// Open the admin listener first, so that readiness probes can connect from the start.
-	a.admin = serve.New(serve.Options{
+	a.admin = httpserver.New(httpserver.Options{
 		Name: "admin",
 		Log:  a.Log,
-		Handler: serve.Admin{
+		Handler: httpserver.Admin{
 			Ready:   a.checkReady,
 			Metrics: obs.Handler(a.newRegistry(), a.Log),
 		}.Handler(),
@@ -211,7 +211,7 @@ func (a *App) listen(ctx context.Context, tlsConf tlsConfigs) (string, error) {
 		return "", err
 	}
 	logs := rpc.NewLogService(a.Orchestrator)
-	a.api = serve.New(serve.Options{
+	a.api = httpserver.New(httpserver.Options{
 		Name: "api",
 		Log:  a.Log,
 		TLS:  tlsConf.api,

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -31,10 +31,10 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 		return tlsConfigs{api: a.tls.Server(queuePeers), queue: a.tls.Client(queuePeers)}, nil
 	}
 	var errs []error
-	if err := serve.RefuseInsecure(a.APIAddress, a.Insecure); err != nil {
+	if err := httpserver.RefuseInsecure(a.APIAddress, a.Insecure); err != nil {
 		errs = append(errs, fmt.Errorf("SCALER_API_ADDRESS: %w", err))
 	}
-	isExposedUnencrypted := !serve.IsLoopbackAddr(a.APIAddress)
+	isExposedUnencrypted := !httpserver.IsLoopbackAddr(a.APIAddress)
 	for _, rawURL := range slices.Concat(a.QueueAPI, a.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(rawURL))
 		switch {
@@ -42,7 +42,7 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", rawURL))
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR", rawURL))
-		case serve.IsLoopbackAddr(u.Host):
+		case httpserver.IsLoopbackAddr(u.Host):
 		case a.Insecure:
 			isExposedUnencrypted = true
 		default:

@@ -10,7 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -31,7 +31,7 @@ func Handler(table FunctionTable, logs *LogService, queueToken string) http.Hand
 	mux := http.NewServeMux()
 	mux.Handle(wireconnect.NewTableServiceHandler(&tableService{table: table}, connect.WithReadMaxBytes(maxRequestBytes)))
 	mux.Handle(wireconnect.NewLogServiceHandler(logs, connect.WithReadMaxBytes(maxRequestBytes)))
-	return serve.RequireToken(map[string]string{roleQueue: queueToken}, mux)
+	return httpserver.RequireToken(map[string]string{roleQueue: queueToken}, mux)
 }
 
 type tableService struct{ table FunctionTable }
@@ -42,7 +42,7 @@ var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 func (s *tableService) Pull(
 	ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
 ) error {
-	if callerRole := serve.CallerRole(ctx); callerRole != roleQueue {
+	if callerRole := httpserver.CallerRole(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes pull the table from a scaler"))
 	}
 	pages, err := s.table.Pages(request.Msg.GetSince())

@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -37,7 +37,7 @@ func NewLogService(driver orchestrator.Orchestrator) *LogService {
 func (l *LogService) Read(
 	ctx context.Context, request *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
 ) error {
-	if callerRole := serve.CallerRole(ctx); callerRole != roleQueue {
+	if callerRole := httpserver.CallerRole(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes read logs from a scaler"))
 	}
 	select {

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/edge/cli"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 const (
@@ -87,7 +87,7 @@ func New(environ []string) *cobra.Command {
 
 // run serves site until ctx is done. It calls onListening with the address once it listens.
 func run(ctx context.Context, site http.Handler, address string, log *slog.Logger, onListening func(string)) error {
-	server := serve.New(serve.Options{Name: "files", Handler: site, Log: log, MaxConns: maxConnections})
+	server := httpserver.New(httpserver.Options{Name: "files", Handler: site, Log: log, MaxConns: maxConnections})
 	if err := server.Listen(ctx, address); err != nil {
 		return err
 	}

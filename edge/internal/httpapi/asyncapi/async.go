@@ -20,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -122,7 +122,7 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 		return
 	}
 	defer reservation.Release()
-	serve.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
+	httpserver.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
 	body, bodyStream, err := message.ReadOrStreamBody(w, r, a.maxInlineBodyBytes, info.BodyLimit.Bytes, reservation)
 	switch {
 	case err != nil:

@@ -22,8 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -220,7 +220,7 @@ func (d Routes) serve(w http.ResponseWriter, r *http.Request, info *httpapi.Requ
 		d.putFile(w, r, info, request, reservation)
 		return
 	case r.Method == http.MethodPost && info.Family != route.Counter:
-		serve.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
+		httpserver.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
 		request.Body, err = message.ReadBody(w, r, min(data.MaxValueBytes, info.BodyLimit.Bytes), reservation)
 		if err != nil {
 			refuseDataBody(w, r, info, err)

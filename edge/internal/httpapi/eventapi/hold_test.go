@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -43,8 +43,8 @@ func TestOlderConnectionIsNotHeld(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			fx := newEventsFixture(t)
-			options := serve.Options{Handler: fx.API.PublicHandler(), Log: slog.New(slog.DiscardHandler), Plain: c.hasFastPath}
-			server := serve.New(options)
+			options := httpserver.Options{Handler: fx.API.PublicHandler(), Log: slog.New(slog.DiscardHandler), Plain: c.hasFastPath}
+			server := httpserver.New(options)
 			if err := server.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 				t.Fatal(err)
 			}

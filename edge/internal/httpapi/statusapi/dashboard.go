@@ -24,7 +24,7 @@ type Feed interface {
 	Subscribe(ctx context.Context, write func([]byte) error) error
 }
 
-// Server is the part of *serve.Server that a Dashboard uses.
+// Server is the part of *httpserver.Server that a Dashboard uses.
 type Server interface {
 	// Addr returns the address on which the server listens.
 	Addr() net.Addr

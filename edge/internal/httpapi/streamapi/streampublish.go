@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -45,7 +45,7 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 		return
 	}
 	defer reservation.Release()
-	serve.IgnoreDisconnect(r) // a message sent to the queue is stored even if the caller disconnects
+	httpserver.IgnoreDisconnect(r) // a message sent to the queue is stored even if the caller disconnects
 	body, bodyStream, err := message.ReadOrStreamBody(w, r, s.maxInlineBodyBytes, maxMessageBytes(info), reservation)
 	switch {
 	case err != nil:
@@ -67,7 +67,7 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	if r.Header[message.HeaderIdempotencyKey] != nil { // internal and external publishers have separate keys
 		s.api.FindLocalProcess(r, info)
 	}
-	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, serve.ConnOpenedAt(r))
+	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, httpserver.ConnOpenedAt(r))
 	if mayBeReplica && dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}

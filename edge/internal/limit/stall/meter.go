@@ -5,7 +5,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -31,11 +31,11 @@ type Meter struct {
 	bodyCount   int // watched bodies that may receive data and do not count as stalled
 }
 
-// NewMeter returns a *Meter for a caller's connection. It fits serve.Options.MeterHTTP2. During a burst, it waits for
-// the connection's admission, because the server may have read the first request already.
+// NewMeter returns a *Meter for a caller's connection. It fits httpserver.Options.MeterHTTP2. During a burst, it waits
+// for the connection's admission, because the server may have read the first request already.
 func (b *Budget) NewMeter(socket io.Reader) io.Reader {
 	m := b.newMeter(socket)
-	if socket, ok := socket.(serve.HTTP2Socket); ok {
+	if socket, ok := socket.(httpserver.HTTP2Socket); ok {
 		m.trial = &trial{admission: b.admission, socket: socket}
 		m.trial.awaitAdmission()
 	}

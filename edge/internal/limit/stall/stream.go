@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/shared/heap"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // errEvicted is the cause with which the context of an evicted stream is canceled.
@@ -58,7 +58,7 @@ func (b *Budget) Open(w http.ResponseWriter, r *http.Request) (*http.Request, *S
 	ctx, cancel := context.WithCancelCause(r.Context())
 	s := &Stream{budget: b, sequence: b.lastSequence.Add(1), cancel: cancel, writer: w}
 	watched := r.WithContext(context.WithValue(ctx, streamKey{}, s))
-	meter, _ := serve.HTTP2Meter(r).(*Meter)
+	meter, _ := httpserver.HTTP2Meter(r).(*Meter)
 	if meter != nil {
 		s.trial = meter.trial
 	}

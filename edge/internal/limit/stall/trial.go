@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // streams that it has opened have ended, have stalled, or have had the time to.
 type trial struct {
 	admission     *admission
-	socket        serve.HTTP2Socket
+	socket        httpserver.HTTP2Socket
 	receivedBytes int64 // only the connection's reader uses it
 
 	isRunning            atomic.Bool

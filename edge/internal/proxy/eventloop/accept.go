@@ -3,7 +3,7 @@ package eventloop
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 const (
@@ -16,21 +16,21 @@ const (
 
 // listener is the HTTP server's listener while a loop accepts from it.
 type listener struct {
-	*serve.DetachedListener
+	*httpserver.DetachedListener
 	result chan error // receives the result of ServeListener
 }
 
-var _ serve.AcceptingEventLoop = (*Loops)(nil)
+var _ httpserver.AcceptingEventLoop = (*Loops)(nil)
 
-// Start implements serve.AcceptingEventLoop.
+// Start implements httpserver.AcceptingEventLoop.
 func (lo *Loops) Start() bool {
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
 	return lo.pickLoop(time.Now()) != nil
 }
 
-// ServeListener implements serve.AcceptingEventLoop. The first loop accepts all connections.
-func (lo *Loops) ServeListener(detached *serve.DetachedListener) error {
+// ServeListener implements httpserver.AcceptingEventLoop. The first loop accepts all connections.
+func (lo *Loops) ServeListener(detached *httpserver.DetachedListener) error {
 	result := make(chan error, 1)
 	lo.mu.Lock()
 	if lo.isClosed {

@@ -6,7 +6,7 @@
 // ordinary handler, with one goroutine per connection) through package httpapi, package call and proxy.CallCodec.
 // Anything unusual or blocking is handed off to a goroutine, up to the moment when the response header is relayed.
 //
-// An upload is a request that exceeds serve.MaxFastPathRequestBytes. It is admitted by its header, and its body is
+// An upload is a request that exceeds httpserver.MaxFastPathRequestBytes. It is admitted by its header, and its body is
 // streamed. The loop only peeks at the body, and removes from the caller's socket what the replica's socket has taken.
 // So it holds none of it, and net/http can take over at any byte.
 //

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // testEdge extends a test edge with the client helpers of these tests.
@@ -41,7 +41,7 @@ func startTLSEdge(t testing.TB, config edgetest.Config, replicaAddrs ...string) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.ConfigureServer = func(o *serve.Options) {
+	config.ConfigureServer = func(o *httpserver.Options) {
 		o.TLS = &tls.Config{
 			Certificates:           []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}},
 			CurvePreferences:       []tls.CurveID{tls.X25519},

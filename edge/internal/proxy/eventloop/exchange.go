@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 const (
@@ -41,7 +41,7 @@ const (
 type exchange struct {
 	phase phase
 	// rawRequest has the bytes received from the caller so far. It is in largeBuffer if that is set, and otherwise in
-	// smallBuffer, which grows up to serve.FastPathBufferSize.
+	// smallBuffer, which grows up to httpserver.FastPathBufferSize.
 	rawRequest, smallBuffer []byte
 	largeBuffer             *largeBuffer
 	minRequestBytes         int // the request is known to have at least this size

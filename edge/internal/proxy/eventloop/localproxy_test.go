@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // A proxy sends local and outside requests on one connection, whose caller the edge remembers.
@@ -14,7 +14,7 @@ func TestLocalProxyLendsNoPermissions(t *testing.T) {
 	t.Parallel()
 	for engine, config := range map[string]edgetest.Config{
 		"net/http":   {},
-		"fast path":  {FastPath: true, ConfigureServer: func(o *serve.Options) { o.Parking = nil }},
+		"fast path":  {FastPath: true, ConfigureServer: func(o *httpserver.Options) { o.Parking = nil }},
 		"event loop": {FastPath: true},
 	} {
 		t.Run(engine, func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 // callerConn is an HTTP client's connection while a loop owns it. Its Return method gives it back to the HTTP
 // server, which is called a hand-off.
 type callerConn struct {
-	*serve.DetachedConn
+	*httpserver.DetachedConn
 	// canceledCtx is the context of the requests that the loop parses. It is already canceled, so a routing
 	// or access check that would have to wait fails at once, and the request is handed off. Other checks are
 	// unaffected.
@@ -46,7 +46,7 @@ type callerConn struct {
 	lastRequestWasLarge bool
 }
 
-func newCallerConn(detached *serve.DetachedConn) *callerConn {
+func newCallerConn(detached *httpserver.DetachedConn) *callerConn {
 	ctx, cancel := context.WithCancel(detached.Context)
 	cancel()
 	return &callerConn{DetachedConn: detached, canceledCtx: ctx}

@@ -25,7 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -342,9 +342,9 @@ func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
 // A detached connection is one that the event loop has taken over from the HTTP server.
 func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 	t.Parallel()
-	for name, configureLimit := range map[string]func(*serve.Options){
-		"limit per listener":       func(o *serve.Options) { o.MaxConns = 2 },
-		"limit per client address": func(o *serve.Options) { o.MaxPerAddress = 2 },
+	for name, configureLimit := range map[string]func(*httpserver.Options){
+		"limit per listener":       func(o *httpserver.Options) { o.MaxConns = 2 },
+		"limit per client address": func(o *httpserver.Options) { o.MaxPerAddress = 2 },
 	} {
 		e, first := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: configureLimit},
 			startRecordingReplica(t).address)
@@ -365,7 +365,7 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *httpserver.Options) {
 		o.IdleTimeout = 2 * time.Second
 	}}, startRecordingReplica(t).address)
 	if _, err := client.reader.ReadByte(); err != io.EOF {

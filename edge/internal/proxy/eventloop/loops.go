@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // Options holds the components that the loops share with the goroutine path.
@@ -48,11 +48,11 @@ func New(o Options) *Loops {
 }
 
 // Park takes over an idle connection from the HTTP server, and serves its next requests on a loop. The names
-// Park and Recall are those of the interface through which package serve uses the loops.
-func (lo *Loops) Park(detached *serve.DetachedConn) { lo.assignConn(newCallerConn(detached), nil) }
+// Park and Recall are those of the interface through which package httpserver uses the loops.
+func (lo *Loops) Park(detached *httpserver.DetachedConn) { lo.assignConn(newCallerConn(detached), nil) }
 
 // ParkUpload is Park for a connection from which the HTTP server has read the start of an upload.
-func (lo *Loops) ParkUpload(detached *serve.DetachedConn, readAhead []byte) {
+func (lo *Loops) ParkUpload(detached *httpserver.DetachedConn, readAhead []byte) {
 	c := newCallerConn(detached)
 	c.readAhead = readAhead
 	lo.assignConn(c, nil)

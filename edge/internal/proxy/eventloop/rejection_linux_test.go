@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -124,7 +124,7 @@ func (f flood) run(t *testing.T, subnet int, postCount int64) {
 	address, resets := f.startServer(t, subnet)
 	config := edgetest.Config{FastPath: true}
 	if !f.usesLoop {
-		config.ConfigureServer = func(o *serve.Options) { o.Parking = nil }
+		config.ConfigureServer = func(o *httpserver.Options) { o.Parking = nil }
 	}
 	e := startEdge(t, config, address)
 	request := rawPOST("/login", "a=b", strings.Repeat("x", f.bodyBytes))

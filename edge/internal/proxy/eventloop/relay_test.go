@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -169,11 +169,11 @@ func TestEventLoopServesSingleUseConnections(t *testing.T) {
 	}
 }
 
-// Package serve tests the timeout for silent connections with a shorter value.
+// Package httpserver tests the timeout for silent connections with a shorter value.
 func TestSilentNewConnectionTimesOut(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	e, _ := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+	e, _ := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *httpserver.Options) {
 		o.IdleTimeout = time.Hour
 	}}, startRecordingReplica(t).address)
 	silent := e.dial(t, externalCaller)

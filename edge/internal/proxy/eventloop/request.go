@@ -6,12 +6,12 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
-// largeBuffer holds a request that exceeds serve.FastPathBufferSize, until its response begins or it is handed off.
-// It never leaves the loop.
-type largeBuffer [serve.MaxFastPathRequestBytes]byte
+// largeBuffer holds a request that exceeds httpserver.FastPathBufferSize, until its response begins or it is handed
+// off. It never leaves the loop.
+type largeBuffer [httpserver.MaxFastPathRequestBytes]byte
 
 var largeBufferPool = sync.Pool{New: func() any { return new(largeBuffer) }}
 
@@ -44,7 +44,7 @@ func (l *loop) readRequest(c *callerConn) {
 func (l *loop) parseRequest(c *callerConn) (needsMore bool) {
 	x := c.exchange
 	r, size := x.parser.ReadStart(c.canceledCtx, x.rawRequest)
-	switch isTooLarge := size > serve.MaxFastPathRequestBytes; {
+	switch isTooLarge := size > httpserver.MaxFastPathRequestBytes; {
 	case r != nil && (size == len(x.rawRequest) || isTooLarge):
 		x.unreadBodyBytes = size - len(x.rawRequest)
 		l.admitRequest(c, r)
@@ -88,7 +88,7 @@ func (l *loop) receiveFromCaller(c *callerConn) bool {
 		l.beginExchange(c)
 	}
 	x := c.exchange
-	if x.largeBuffer == nil && n > serve.FastPathBufferSize { // a first read, into l.nextLargeBuffer
+	if x.largeBuffer == nil && n > httpserver.FastPathBufferSize { // a first read, into l.nextLargeBuffer
 		x.largeBuffer = l.nextLargeBuffer
 		l.nextLargeBuffer = getLargeBuffer()
 	}
@@ -111,9 +111,9 @@ func (l *loop) requestSpace(c *callerConn) []byte {
 	case x == nil && c.lastRequestWasLarge:
 		return l.nextLargeBuffer[:]
 	case x == nil:
-		return l.readBuf[:serve.FastPathBufferSize]
-	case x.largeBuffer == nil && x.minRequestBytes <= serve.FastPathBufferSize:
-		return l.readBuf[:serve.FastPathBufferSize-len(x.rawRequest)]
+		return l.readBuf[:httpserver.FastPathBufferSize]
+	case x.largeBuffer == nil && x.minRequestBytes <= httpserver.FastPathBufferSize:
+		return l.readBuf[:httpserver.FastPathBufferSize-len(x.rawRequest)]
 	case x.largeBuffer == nil:
 		x.largeBuffer = getLargeBuffer()
 		x.rawRequest = append(x.largeBuffer[:0], x.rawRequest...)

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -57,7 +57,7 @@ const (
 // FuzzLargeRequestsMatchNetHTTP is FuzzFastPathMatchesNetHTTP for the sizes around the fast path's buffers, which
 // mutated bytes would rarely reach. It varies the sizes, where the request is cut, and what follows it.
 func FuzzLargeRequestsMatchNetHTTP(f *testing.F) {
-	const small, large = serve.FastPathBufferSize, serve.MaxFastPathRequestBytes
+	const small, large = httpserver.FastPathBufferSize, httpserver.MaxFastPathRequestBytes
 	for _, size := range []int{small, small + 1, 9000, large, large + 1} {
 		for _, headerBytes := range []int{100, small - 1, size - 1, size} {
 			add := func(firstCut, secondCut int, following string, flags int) {
@@ -120,7 +120,7 @@ func (client *clientConn) sendInPieces(request string, pieceBytes int) {
 
 func TestLoopServesLargeRequests(t *testing.T) {
 	t.Parallel()
-	const large = serve.MaxFastPathRequestBytes
+	const large = httpserver.MaxFastPathRequestBytes
 	e, _ := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, nil))
 	for name, c := range map[string]struct{ headerBytes, bodyBytes, pieceBytes int }{
 		"a body at once":           {100, large - 100, large},
@@ -193,7 +193,7 @@ func TestLargeRequestsOfConcurrentCallersStayApart(t *testing.T) {
 func TestLimitsApplyToLargeRequests(t *testing.T) {
 	t.Parallel()
 	backend := startRecordingReplica(t)
-	e, _ := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+	e, _ := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *httpserver.Options) {
 		o.MaxHeaderBytes = 4 << 10
 	}}, backend.address)
 	e.setFunction("app", function.Specification{MaxBodySize: 8 << 10})
@@ -264,7 +264,7 @@ func TestWaitingConnectionsKeepNoLargeBuffer(t *testing.T) { // not parallel: me
 			t.Run(name, func(t *testing.T) {
 				e := startEdge(t, edgetest.Config{
 					FastPath: true,
-					ConfigureServer: func(o *serve.Options) {
+					ConfigureServer: func(o *httpserver.Options) {
 						if c.hasNoLoop {
 							o.Parking = nil
 						}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -21,8 +21,8 @@ func forEachRetiringPath(t *testing.T, maxAge time.Duration, replicaAddr string,
 		t.Run(path, func(t *testing.T) {
 			test(t, startEdge(t, edgetest.Config{
 				FastPath: path != "net/http",
-				ConfigureServer: func(o *serve.Options) {
-					o.Retirement = &serve.Retirement{
+				ConfigureServer: func(o *httpserver.Options) {
+					o.Retirement = &httpserver.Retirement{
 						MaxAge:  maxAge,
 						Exempts: func(r *http.Request) bool { return header.HasConnectionLogin(r.Header) },
 					}

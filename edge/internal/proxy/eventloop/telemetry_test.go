@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -48,7 +48,7 @@ func startTracedEdge(t *testing.T, path, replicaAddr string) (*testEdge, *client
 	t.Cleanup(func() { _ = tracer.Close() })
 	config := edgetest.Config{FastPath: path != "net/http", ConfigureAPI: func(o *httpapi.Options) { o.Tracer = tracer }}
 	if path == "fast path" {
-		config.ConfigureServer = func(o *serve.Options) { o.Parking = nil }
+		config.ConfigureServer = func(o *httpserver.Options) { o.Parking = nil }
 	}
 	e := startEdge(t, config, replicaAddr)
 	client := e.dial(t, externalCaller)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -28,7 +28,7 @@ func forEachHTTP1Path(
 			t.Parallel()
 			config := edgetest.Config{FastPath: path != "net/http"}
 			if path == "fast path" {
-				config.ConfigureServer = func(o *serve.Options) { o.Parking = nil }
+				config.ConfigureServer = func(o *httpserver.Options) { o.Parking = nil }
 			}
 			e := startEdge(t, config, replicaAddrs(t)...)
 			test(t, e, func(sourceOctet byte) *clientConn {

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -30,9 +30,9 @@ var uploadVersions = []string{
 // FuzzUploadsMatchNetHTTP is FuzzLargeRequestsMatchNetHTTP for the requests whose body the loop streams. It also
 // varies the function's response. Bytes behind the body make net/http take over in the middle of it.
 func FuzzUploadsMatchNetHTTP(f *testing.F) {
-	const firstRead, laterRead, maxBytes = serve.FastPathBufferSize, 64 << 10, 200 << 10
+	const firstRead, laterRead, maxBytes = httpserver.FastPathBufferSize, 64 << 10, 200 << 10
 	paths := append([]string{"/x", "/private"}, slices.Sorted(maps.Keys(cannedResponses))...)
-	for _, size := range []int{serve.MaxFastPathRequestBytes + 1, firstRead + laterRead, firstRead + laterRead + 1} {
+	for _, size := range []int{httpserver.MaxFastPathRequestBytes + 1, firstRead + laterRead, firstRead + laterRead + 1} {
 		add := func(firstCut, secondCut int, following string, flags, version int) {
 			for _, variant := range []int{0, withWarmUp} {
 				addSeed(f, uint16(100), uint32(size-100), uint32(firstCut), uint32(secondCut), []byte(following),
@@ -99,7 +99,7 @@ func TestLoopServesUploads(t *testing.T) {
 	t.Parallel()
 	e, _ := startEdgeWithLoopConn(t, edgetest.Config{}, startChecksumReplica(t, readNothing))
 	for name, c := range map[string]struct{ cookieBytes, bodyBytes, pieceBytes int }{
-		"a body at once":          {1, serve.MaxFastPathRequestBytes, 1 << 20},
+		"a body at once":          {1, httpserver.MaxFastPathRequestBytes, 1 << 20},
 		"a body in segments":      {1, 40 << 10, segmentBytes},
 		"a body of several reads": {1, 900 << 10, 1 << 20},
 		"a large header":          {10 << 10, 10 << 10, 6 << 10},

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
@@ -44,7 +44,7 @@ func (e *DialError) Timeout() bool {
 func dial(ctx context.Context, guard *staleaddr.Guard, network, address string) (net.Conn, error) {
 	dialer := socket.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
 	var conn net.Conn
-	err := serve.RetryWithFreeDescriptor(ctx, freeDescriptorTimeout, func() (err error) {
+	err := httpserver.RetryWithFreeDescriptor(ctx, freeDescriptorTimeout, func() (err error) {
 		conn, err = guard.Wrap(dialer.DialContext)(ctx, network, address)
 		return err
 	})

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // ErrInvalidResponse reports a response header that is malformed, too large, or inconsistent with the

@@ -14,7 +14,7 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

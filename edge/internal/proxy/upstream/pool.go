@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
-	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
 // The limits of the edge's pool for replicas. Options explains them.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // Watcher polls sockets in place of Go's netpoller. The event loop implements it. Any goroutine may call its
@@ -63,7 +63,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher 
 			pooled.watcher.Unwatch(pooled.rawConn.FD)
 		default:
 			// The pool dials only TCP, so the assertion holds.
-			fd, err := serve.DuplicateSocket(pooled.conn.Conn.(syscall.Conn))
+			fd, err := httpserver.DuplicateSocket(pooled.conn.Conn.(syscall.Conn))
 			pooled.close()
 			if err != nil {
 				return nil
@@ -107,7 +107,7 @@ func (p *Pool) ResumeAsExchange(rawConn *RawConn, contentLength int64, unsent, r
 // toNetConn moves rawConn to Go's netpoller. On failure the connection is closed.
 func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
 	rawConn.watcher.Unwatch(rawConn.FD)
-	netConn, err := serve.AttachSocket(rawConn.FD)
+	netConn, err := httpserver.AttachSocket(rawConn.FD)
 	if err != nil {
 		return nil, fmt.Errorf("taking over a connection to %s: %w", rawConn.address, err)
 	}

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"syscall"
 
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // startDial opens a non-blocking socket and starts to connect it to address. It supports only IP addresses
@@ -28,7 +28,7 @@ func startDial(address string) (fd int, err error) {
 	if err != nil {
 		return -1, fmt.Errorf("opening a socket: %w", err)
 	}
-	err = serve.SetDefaultTCPOptions(fd)
+	err = httpserver.SetDefaultTCPOptions(fd)
 	if err == nil {
 		err = syscall.Connect(fd, peer)
 	}

@@ -30,7 +30,7 @@ type Deliverer interface {
 	State() async.State
 }
 
-// Server is the part of *serve.Server that has metrics.
+// Server is the part of *httpserver.Server that has metrics.
 type Server interface {
 	// Conns returns the open connections, and how many the server has closed to enforce its limit.
 	Conns() (open int, evicted uint64)
