@@ -1,6 +1,6 @@
 # Programs, images, the stack in containers, and the chart. The Makefile of the root includes this file.
-LDFLAGS  := -s -w -X github.com/slimfaas/slimfaas/shared/obs.Version=$(VERSION) \
-  -X github.com/slimfaas/slimfaas/shared/obs.commitTimestamp=$(shell TZ=UTC git log -1 --no-show-signature --format=%cd --date=format-local:%Y%m%d%H%M%S 2>/dev/null)
+LDFLAGS  := -s -w -X github.com/slimfaas/slimfaas/shared/telemetry.Version=$(VERSION) \
+  -X github.com/slimfaas/slimfaas/shared/telemetry.commitTimestamp=$(shell TZ=UTC git log -1 --no-show-signature --format=%cd --date=format-local:%Y%m%d%H%M%S 2>/dev/null)
 PROGRAMS := slimfaas edge queue scaler local allinone demo-function
 package_slimfaas := ./deploy/slimfaas
 package_edge := ./edge

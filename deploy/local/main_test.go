@@ -19,8 +19,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -387,7 +387,7 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"-state", s.stateDir, "-file", invalidManifest}, 2, "command is missing"},
 		{[]string{"--help"}, 0, "--no-restart"},
 		{[]string{"help"}, 0, "--no-restart"},
-		{[]string{"version"}, 0, obs.Version},
+		{[]string{"version"}, 0, telemetry.Version},
 	} {
 		var out bytes.Buffer
 		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.wantExitCode ||

@@ -63,7 +63,7 @@ func (r *release) buildPrograms(ctx context.Context) error {
 		if err := os.MkdirAll(r.binDir(t), 0o755); err != nil {
 			return fmt.Errorf("creating the bin directory: %w", err)
 		}
-		flags := "-s -w -X github.com/slimfaas/slimfaas/shared/obs.Version=" + r.version
+		flags := "-s -w -X github.com/slimfaas/slimfaas/shared/telemetry.Version=" + r.version
 		args := []string{"build", "-buildvcs=false", "-ldflags", flags, "-o", r.binDir(t) + "/"}
 		if _, err := r.runCommand(ctx, goEnv(&t), "go", append(args, t.programs...)...); err != nil {
 			return fmt.Errorf("for %s: %w", t, err)

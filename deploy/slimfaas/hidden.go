@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // hiddenCommands returns commands that are left out of the help, but that users try because other tools have
@@ -20,8 +20,8 @@ func hiddenCommands() []*cobra.Command {
 			Hidden:  true,
 			Args:    cobra.NoArgs,
 			Run: func(c *cobra.Command, _ []string) {
-				fmt.Fprintln(c.OutOrStdout(), "slimfaas version "+obs.Version)
-				fmt.Fprint(c.ErrOrStderr(), obs.CommitNote())
+				fmt.Fprintln(c.OutOrStdout(), "slimfaas version "+telemetry.Version)
+				fmt.Fprint(c.ErrOrStderr(), telemetry.CommitNote())
 			},
 		},
 		{

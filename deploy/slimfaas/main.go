@@ -20,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/up"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 const longHelp = `Run "slimfaas up" in your application's directory: it sleeps when idle and wakes on the next request.
@@ -64,7 +64,7 @@ func newRootCommand(environ []string, ports []int) *cobra.Command {
 	connector := &edgeConnector{environ: environ, fallbackPorts: ports}
 	c := cli.NewWithPlatform("slimfaas", "Run and manage functions that scale to zero", connector.connect, connector)
 	c.Long = longHelp
-	c.Version = obs.Version
+	c.Version = telemetry.Version
 	c.PersistentFlags().StringVarP(&connector.kubernetesNamespace, "namespace", "n", "",
 		"Kubernetes namespace in which SlimFaas is installed")
 	c.AddCommand(connector.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),

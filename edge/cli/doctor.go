@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // doctorPath is the URL path for the checks.
@@ -90,7 +90,7 @@ one about a stream that nobody reads, is not a problem.`,
 				return e.operatorOnlyError()
 			}
 			report := doctorReport{URL: e.url}
-			for _, check := range response.allChecks(obs.Version) {
+			for _, check := range response.allChecks(telemetry.Version) {
 				for _, issues := range [][]function.Issue{check.Issues, check.Notes} {
 					for i := range issues {
 						issues[i].Remedy = e.addSelection(issues[i].Remedy)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -26,7 +26,7 @@ func TestDoctorOutput(t *testing.T) {
 	)
 	withChecks := func(checks ...string) string {
 		return fmt.Sprintf(`{"Version":"edge %s go1 linux/amd64","Checks":[{"Name":"versions","Summary":"v2 on edge-0"},%s]}`,
-			obs.Version, strings.Join(checks, ","))
+			telemetry.Version, strings.Join(checks, ","))
 	}
 	withCrashes := func(count int) string {
 		return `{"Name":"functions","Troubles":[` + strings.Repeat(crash+",", count-1) + crash + `]}`
@@ -38,7 +38,7 @@ func TestDoctorOutput(t *testing.T) {
 		{"problems as JSON", "doctor --json", withChecks(withCrashes(1), disk)},
 		{"ignored", "doctor --ignore no-api-keys", withChecks(noKeys)},
 		{"incomplete", "doctor", withChecks(disk)},
-		{"another version", "doctor", strings.Replace(withChecks(queue), "edge "+obs.Version, "edge v0.1.0", 1)},
+		{"another version", "doctor", strings.Replace(withChecks(queue), "edge "+telemetry.Version, "edge v0.1.0", 1)},
 		{"many of one kind", "doctor", withChecks(withCrashes(12))},
 		{"no reason", "doctor", withChecks(strings.Replace(noKeys, "Anyone can wake functions.", "", 1))},
 	} {
@@ -47,7 +47,7 @@ func TestDoctorOutput(t *testing.T) {
 		}))
 		status, out, err := runCommand(t, edge.URL, strings.Fields(c.args)...)
 		edge.Close()
-		out = strings.NewReplacer(edge.URL, "http://EDGE", "version "+obs.Version, "version VERSION").Replace(out)
+		out = strings.NewReplacer(edge.URL, "http://EDGE", "version "+telemetry.Version, "version VERSION").Replace(out)
 		fmt.Fprintf(&transcript, "# %s\n$ slimfaas %s\n%s%sexit status %d\n\n", c.name, c.args, out, err, status)
 	}
 	testkit.CompareGolden(t, "doctor.txt", transcript.String())

@@ -80,7 +80,7 @@ var allowedImporters = map[string][]string{
 	"github.com/nats-io/nats-server":   {"queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/nats-io/nats.go":       {"shared/busclient", "queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/prometheus/client_golang": {
-		"shared/obs", "edge/internal/telemetry/metrics", "queue/internal/metrics", "scaler/internal/app",
+		"shared/telemetry", "edge/internal/telemetry/metrics", "queue/internal/metrics", "scaler/internal/app",
 	},
 	"github.com/prometheus/prometheus":      {"scaler/internal/triggers"},
 	"github.com/robfig/cron":                {"shared/util/cron"},

@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/app"
 	"github.com/slimfaas/slimfaas/queue/internal/operate"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // operatorConfig is the subset of a node's settings that the operator subcommands need to locate the node.
@@ -46,7 +46,7 @@ func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) 
 		DataDir:          c.DataDir,
 		SecretsDir:       c.SecretsDir,
 		APIListenAddress: c.APIAddress,
-		Version:          obs.Version,
+		Version:          telemetry.Version,
 		// These two convert between the text form in QUEUE_MEMBERS, which package app defines, and
 		// raftnode.Member.
 		ParseMember: func(text string) (raftnode.Member, error) {

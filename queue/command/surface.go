@@ -2,10 +2,10 @@ package command
 
 import (
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // listSurface lists the metrics of a queue node, for the generator of their reference page.
 func listSurface() []string {
-	return obs.DescribeMetrics(obs.NewRegistry("queue"), metrics.Collector{}, obs.CertificateCollector{})
+	return telemetry.DescribeMetrics(telemetry.NewRegistry("queue"), metrics.Collector{}, telemetry.CertificateCollector{})
 }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/certs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 const certsUsage = `scaler certs creates the secrets of an installation: as Kubernetes Secrets in the
@@ -46,7 +46,7 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	if _, err := settings.Load(envPrefix, &cfg, terminal.Environ); err != nil {
 		return err
 	}
-	log, err := obs.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := telemetry.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
@@ -92,7 +92,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 			"%sNAMESPACES lists %d namespaces: Docker supports only one, the value of the label SlimFaas/Namespace",
 			envPrefix, len(cfg.Shared.Namespaces))
 	}
-	log, err := obs.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := telemetry.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}

@@ -15,8 +15,8 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/shared/httpserver"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // Exit statuses.
@@ -98,8 +98,8 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ)
 		return p.reportError(httpserver.CheckReady(ctx, p.Admin(&cfg)), t)
 	case "version", "--version", "-version":
-		fmt.Fprintln(t.Out, obs.VersionLine(p.Name))
-		fmt.Fprint(t.Err, obs.CommitNote())
+		fmt.Fprintln(t.Out, telemetry.VersionLine(p.Name))
+		fmt.Fprint(t.Err, telemetry.CommitNote())
 	case "config-doc":
 		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(C)))
 	case "setting-names": // hidden; the local supervisor reads it
@@ -153,7 +153,7 @@ func (p *Program[C]) reportError(err error, t Terminal) int {
 func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	cfg := new(C)
 	warnings, err := settings.Load(p.Prefix(), cfg, t.Environ)
-	log, logErr := obs.NewLogger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
+	log, logErr := telemetry.NewLogger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
 	if logErr != nil {
 		return p.reportError(logErr, t)
 	}
@@ -163,7 +163,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	if err != nil {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
-		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(cfg)...)...)
+		log.Info("starting", append([]any{"version", telemetry.Version}, settings.LogAttrs(cfg)...)...)
 		err = p.Run(ctx, cfg, log)
 	}
 	if err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/keys"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // unprivilegedID is the user and group ID of every process in the container except `scaler docker-driver`,
@@ -28,7 +28,7 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	log, err := obs.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := telemetry.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", dockerHost)
+	log.Info("slimfaas starts", "version", telemetry.Version, "port", port, "data", cfg.DataDir, "engine", dockerHost)
 	warnOfMissingCapabilities(log)
 	dialer := net.Dialer{Timeout: time.Second}
 	if err := errors.Join(checkSocketAccess(dockerHost, dialer.Dial), prepareDataDir(cfg)); err != nil {

@@ -27,9 +27,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 const usage = `This image is SlimFaas in one container. It needs the Docker socket:
@@ -74,8 +74,8 @@ func run(args, environ []string, stdout, stderr io.Writer) error {
 		fmt.Fprint(stdout, settings.Markdown(envPrefix, &config{}))
 		return nil
 	case "version", "--version":
-		fmt.Fprintln(stdout, obs.VersionLine("slimfaas"))
-		fmt.Fprint(stderr, obs.CommitNote())
+		fmt.Fprintln(stdout, telemetry.VersionLine("slimfaas"))
+		fmt.Fprint(stderr, telemetry.CommitNote())
 		return nil
 	case "help":
 		fmt.Fprint(stdout, usage)
@@ -94,7 +94,7 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	if _, err := settings.Load(envPrefix, &cfg, environ); err != nil { // bootstrap has logged the warnings
 		return err
 	}
-	log, err := obs.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := telemetry.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}

@@ -37,8 +37,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -167,7 +167,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	if err := a.checkQueueURLs(); err != nil {
 		return nil, err
 	}
-	a.tracer = tracing.New(ctx, options.Name, obs.Version, os.Getenv, a.log)
+	a.tracer = tracing.New(ctx, options.Name, telemetry.Version, os.Getenv, a.log)
 	token, err := a.connectToQueue(ctx)
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // monitors are the consumers of dashboard collectors.
@@ -30,7 +30,7 @@ func (a *App) newDashboardCollector(viewer *access.Principal) *dashboard.Collect
 	options := a.options
 	return &dashboard.Collector{
 		EdgeName:      options.Name,
-		Version:       obs.Version,
+		Version:       telemetry.Version,
 		StartedAt:     time.Now(),
 		Functions:     a.functions,
 		FunctionTable: a.functionTable,

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // servers holds the server of each listener.
@@ -35,8 +35,8 @@ func (a *App) buildServers() {
 	// Uploads are limited only in number. They are streamed, so they reserve no bytes, and the byte limit is
 	// 0.
 	a.uploadBudget = message.NewBudget(a.options.Async.MaxUploads, 0, a.callerQuotaRule())
-	registry := obs.NewRegistry("edge")
-	metricsHandler := obs.Handler(registry, a.log)
+	registry := telemetry.NewRegistry("edge")
+	metricsHandler := telemetry.Handler(registry, a.log)
 	syncHandler := a.newSyncHandler()
 	a.servers.internal = httpserver.New(a.internalServerOptions())
 	a.registerRoutes(syncHandler, metricsHandler)
@@ -59,7 +59,7 @@ func (a *App) buildServers() {
 	registry.MustRegister(
 		a.newMetricsCollector(),
 		a.wakeMetrics,
-		obs.CertificateCollector{Files: a.files.tls},
+		telemetry.CertificateCollector{Files: a.files.tls},
 		metrics.HealthCollector(a.monitors.scrape.Issues),
 		metrics.NewWorkersGauge(a.workerHub.ConnCount),
 		metrics.StallCollector(a.api.StallBudget.Stats),

@@ -26,7 +26,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // newAPI creates the request pipeline, which has no routes yet.
@@ -195,7 +195,7 @@ func (a *App) registerDataRoutes(uploader *async.Uploader, longPollSlots *quota.
 // newHome returns the overview at /, with the dashboard if that is enabled.
 func (a *App) newHome() *statusapi.Home {
 	home := &statusapi.Home{
-		Version:        obs.VersionLine("edge"),
+		Version:        telemetry.VersionLine("edge"),
 		HealthChecker:  a.monitors.health,
 		Doctor:         a.newDoctor(),
 		PublishedPorts: published.Parse(a.options.Listen.PublishedPorts),

@@ -24,7 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
@@ -175,7 +175,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Cluster:    adapter,
 		PeerClient: a.clusterClient,
 		NotLeader:  a.rpcServer.NotLeader,
-		Version:    obs.Version,
+		Version:    telemetry.Version,
 		Log:        a.log,
 	})
 	a.registerCallbacks(hostService, scheduleService)

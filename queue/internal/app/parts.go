@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/schedules"
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -176,8 +176,8 @@ func (a *App) listenAPI(ctx context.Context, admin *rpc.Admin, linkTLS linkTLSCo
 }
 
 func (a *App) listenAdmin(ctx context.Context) error {
-	registry := obs.NewRegistry("queue")
-	registry.MustRegister(obs.CertificateCollector{Files: a.tlsFiles})
+	registry := telemetry.NewRegistry("queue")
+	registry.MustRegister(telemetry.CertificateCollector{Files: a.tlsFiles})
 	registry.MustRegister(metrics.New(metrics.Sources{
 		Node:             a.node,
 		Dispatcher:       a.dispatcher,
@@ -194,7 +194,7 @@ func (a *App) listenAdmin(ctx context.Context) error {
 		Handler: httpserver.Admin{
 			Health:  a.checkHealth,
 			Ready:   a.checkReady,
-			Metrics: obs.Handler(registry, a.log),
+			Metrics: telemetry.Handler(registry, a.log),
 			Profile: a.config.EnableProfiling,
 		}.Handler(),
 	})

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // insecureRoutesWarning is a nats-server warning about routes, the connections between NATS servers. It does
@@ -17,7 +17,7 @@ const insecureRoutesWarning = "TLS certificate chain and hostname of solicited r
 // are routine, so they are logged at debug level.
 type slogAdapter struct {
 	log     *slog.Logger
-	limiter *obs.LogLimiter
+	limiter *telemetry.LogLimiter
 }
 
 // warnRateLimited logs each distinct message at most once a second, because anyone who can reach the port can

@@ -19,7 +19,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -81,7 +81,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, fmt.Errorf("creating the bus: %w", err)
 	}
 	// The three flags turn off debug logging, tracing, and tracing of the system account.
-	s.SetLoggerV2(slogAdapter{c.Log, &obs.LogLimiter{}}, false, false, false)
+	s.SetLoggerV2(slogAdapter{c.Log, &telemetry.LogLimiter{}}, false, false, false)
 	s.Start() // does not block; the listeners run until Shutdown
 	deadline := time.Now().Add(10 * time.Second)
 	for !s.ReadyForConnections(100 * time.Millisecond) {

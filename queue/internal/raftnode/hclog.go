@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // newRaftLogger adapts log for the Raft library. The library's Info level maps to Debug, because it reports
@@ -31,7 +31,7 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 // per connection, so each distinct warning or error is limited to one line a second.
 type slogSink struct {
 	log     *slog.Logger
-	limiter obs.LogLimiter
+	limiter telemetry.LogLimiter
 }
 
 // Accept implements hclog.SinkAdapter.

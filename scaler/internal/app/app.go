@@ -34,8 +34,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
@@ -204,7 +204,7 @@ func (a *App) listen(ctx context.Context, tlsConf tlsConfigs) (string, error) {
 		Log:  a.Log,
 		Handler: httpserver.Admin{
 			Ready:   a.checkReady,
-			Metrics: obs.Handler(a.newRegistry(), a.Log),
+			Metrics: telemetry.Handler(a.newRegistry(), a.Log),
 		}.Handler(),
 	})
 	if err := a.admin.Listen(ctx, a.AdminAddress); err != nil {

@@ -9,14 +9,14 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/controller"
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // newRegistry returns a registry with this scaler's metrics. The per-function gauges have the same names as
 // in SlimFaas for .NET, and only the leader exports them.
 func (a *App) newRegistry() *prometheus.Registry {
-	registry := obs.NewRegistry("scaler")
-	registry.MustRegister(collector{a}, obs.CertificateCollector{Files: a.tls})
+	registry := telemetry.NewRegistry("scaler")
+	registry.MustRegister(collector{a}, telemetry.CertificateCollector{Files: a.tls})
 	return registry
 }
 

@@ -1,8 +1,8 @@
 package app
 
-import "github.com/slimfaas/slimfaas/shared/obs"
+import "github.com/slimfaas/slimfaas/shared/telemetry"
 
 // ListSurface lists the scaler's metrics, for the generator of their reference page.
 func ListSurface() []string {
-	return obs.DescribeMetrics(obs.NewRegistry("scaler"), collector{}, obs.CertificateCollector{})
+	return telemetry.DescribeMetrics(telemetry.NewRegistry("scaler"), collector{}, telemetry.CertificateCollector{})
 }

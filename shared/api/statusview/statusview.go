@@ -9,7 +9,7 @@ import (
 	"crypto/x509"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -17,7 +17,7 @@ import (
 // New returns the name, version, clock and certificates of this process. internal holds the certificates for
 // connections between the programs, and public that of an edge's public listener. Either may be nil.
 func New(name string, internal *tlsconf.Files, public *tlsconf.PublicCertificate) *wire.ProcessStatus {
-	status := &wire.ProcessStatus{Name: name, Version: obs.Version, NowUnixMs: time.Now().UnixMilli()}
+	status := &wire.ProcessStatus{Name: name, Version: telemetry.Version, NowUnixMs: time.Now().UnixMilli()}
 	addCertificate := func(use string, certificate *x509.Certificate) {
 		status.Certificates = append(status.Certificates, &wire.CertificateStatus{
 			Use:             use,

@@ -22,8 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 const longHelp = `Run a separate SlimFaas cluster as local processes, with the ports, state directory and
@@ -106,7 +106,7 @@ To run the application in the current directory, use "slimfaas up" instead.`,
 		Short:   "Print the version",
 		Example: "  slimfaas local version",
 		Args:    noArgs,
-		Run:     func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.VersionLine("local")) },
+		Run:     func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), telemetry.VersionLine("local")) },
 	}
 	help := &cobra.Command{
 		Use:    "help",

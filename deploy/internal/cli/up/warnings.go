@@ -14,13 +14,13 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
 // findWarnings returns the warnings about the stack and the machine that the supervisor does not send.
 func (s *session) findWarnings(ctx context.Context) []string {
 	return slices.Concat(
-		versionWarnings(obs.Version, s.joinResult.Version),
+		versionWarnings(telemetry.Version, s.joinResult.Version),
 		proxyWarnings(cmp.Or(s.joinResult.ProjectURL, s.joinResult.URL), s.environ, s.app.manifest),
 		s.sharedPortWarnings(ctx),
 	)

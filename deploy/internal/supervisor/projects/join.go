@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -70,7 +70,7 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 		sessionID := m.allowReloads(joined)
 		send(wire.LocalJoined{
 			Type:        wire.LocalJoinEventAccepted,
-			Version:     obs.Version,
+			Version:     telemetry.Version,
 			Names:       assignedNames[functionKind],
 			Processes:   assignedNames[processKind],
 			Jobs:        assignedNames[jobKind],

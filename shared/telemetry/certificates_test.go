@@ -1,4 +1,4 @@
-package obs_test
+package telemetry_test
 
 import (
 	"log/slog"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -32,7 +32,7 @@ func TestCertificateGaugeFollowsARenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		registry := prometheus.NewRegistry()
-		registry.MustRegister(obs.CertificateCollector{Files: files})
+		registry.MustRegister(telemetry.CertificateCollector{Files: files})
 		families, err := registry.Gather()
 		if err != nil {
 			t.Fatal(err)

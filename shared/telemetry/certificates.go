@@ -1,4 +1,4 @@
-package obs
+package telemetry
 
 import (
 	"crypto/x509"

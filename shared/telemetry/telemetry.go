@@ -1,5 +1,5 @@
-// Package obs is the observability setup of every program: its logger, metrics registry and build version.
-package obs
+// Package telemetry is the observability setup of every program: its logger, metrics registry and build version.
+package telemetry
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ import (
 // devVersion is the Version of a build that has no version of its own.
 const devVersion = "dev"
 
-// Version is the build's version, set with -ldflags "-X github.com/slimfaas/slimfaas/shared/obs.Version=…".
+// Version is the build's version, set with -ldflags "-X github.com/slimfaas/slimfaas/shared/telemetry.Version=…".
 // Without that flag, as with `go install`, it is the module version from the build information.
 var Version = devVersion
 
