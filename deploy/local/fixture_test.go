@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
@@ -248,7 +248,7 @@ func (s *testStack) kill(name string) (pid int) {
 
 func (s *testStack) client() *agentapi.Client {
 	s.t.Helper()
-	token, err := secretfile.Read(filepath.Join(s.stateDir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(s.stateDir, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
@@ -61,7 +61,7 @@ func runStub() {
 
 // listFunctions responds with the supervisor's workloads. The working directory is the state directory.
 func listFunctions(w http.ResponseWriter, r *http.Request) {
-	token, err := secretfile.Read("secrets", keys.AgentTokenFile)
+	token, err := secretfile.Read("secrets", keygen.AgentTokenFile)
 	if err != nil {
 		panic(err)
 	}

@@ -21,7 +21,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -110,7 +110,7 @@ func (m *machine) startStack(t *testing.T) (variable string) {
 	}
 	t.Cleanup(func() { os.RemoveAll(home) })
 	dir := statedir.SharedStackDir(filepath.Join(home, "slimfaas"))
-	writeTestFile(t, filepath.Join(dir, "secrets", keys.AgentTokenFile), strings.Repeat("t", 32))
+	writeTestFile(t, filepath.Join(dir, "secrets", keygen.AgentTokenFile), strings.Repeat("t", 32))
 	writeTestFile(t, filepath.Join(dir, "ports.json"), `{"queue-0": {"api": 1}, "edge-1": {"public": 2}}`)
 	for _, name := range []string{"edge-0.log", "fn-gone-0.log"} {
 		writeTestFile(t, filepath.Join(dir, "logs", name), "["+placeStack+"]\n")

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/util/unixsocket"
@@ -260,7 +260,7 @@ func (st *stack) beginStop(t *testing.T, s scenario, reason stopReason) {
 
 // restartAsWatch sends the request that slimfaas up --watch sends for a changed file.
 func (st *stack) restartAsWatch(t *testing.T, function string) {
-	token, err := secretfile.Read(filepath.Join(st.State, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(st.State, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		t.Error(err)
 		return

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -111,7 +111,7 @@ func (c *config) appOptions() (options app.Options, err error) {
 	var errs []error
 	tokens := map[string]*string{"token-scaler": &options.Token, "token-queue": &options.QueueToken}
 	if c.Orchestrator.Kind != kindKubernetes {
-		tokens[keys.AgentTokenFile] = &c.agentToken
+		tokens[keygen.AgentTokenFile] = &c.agentToken
 	}
 	for name, token := range tokens {
 		*token, err = secretfile.Read(c.Identity.SecretsDir, name)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
@@ -74,9 +74,9 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	}
 	if cfg.Shared.SecretsDir == "" {
 		return fmt.Errorf("%sSECRETS_DIR is not set: docker-driver needs its file %s to authenticate the scalers",
-			envPrefix, keys.AgentTokenFile)
+			envPrefix, keygen.AgentTokenFile)
 	}
-	token, err := secretfile.Read(cfg.Shared.SecretsDir, keys.AgentTokenFile)
+	token, err := secretfile.Read(cfg.Shared.SecretsDir, keygen.AgentTokenFile)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
@@ -89,7 +89,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := state.WritePrometheusTargets(assignedPorts); err != nil {
 		return err
 	}
-	token, err := secretfile.Read(state.Path("secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(state.Path("secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		return err
 	}
@@ -144,5 +144,5 @@ func prepareStateDir(state stackdir.Dir, o Options) error {
 	if err := state.CreateDirs(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
-	return keys.EnsureSecrets(state.Path("secrets"))
+	return keygen.EnsureSecrets(state.Path("secrets"))
 }

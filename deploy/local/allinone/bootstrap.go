@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
@@ -123,7 +123,7 @@ func prepareDataDir(cfg config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
 		return fmt.Errorf("creating the data directory: %w", err)
 	}
-	if err := keys.EnsureSecrets(cfg.secretsDir()); err != nil {
+	if err := keygen.EnsureSecrets(cfg.secretsDir()); err != nil {
 		return err
 	}
 	if os.Getuid() != 0 {

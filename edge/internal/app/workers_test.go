@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -101,7 +101,7 @@ func TestWorkerOverLimitIsRefusedBeforeUpgrade(t *testing.T) {
 func TestPeerListenerUsesInternalTLS(t *testing.T) {
 	t.Parallel()
 	secrets := t.TempDir()
-	if err := errors.Join(keys.EnsureSecrets(secrets), keys.ProvisionProcess(secrets, "edge", "edge")); err != nil {
+	if err := errors.Join(keygen.EnsureSecrets(secrets), keygen.ProvisionProcess(secrets, "edge", "edge")); err != nil {
 		t.Fatal(err)
 	}
 	options := testOptions(t)

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 )
@@ -92,12 +92,12 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return fmt.Errorf("one of the Secrets %s, %s and %s is missing: run `scaler certs init` first",
 			CASecret, BusSecret, TLSSecret)
 	}
-	ca, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"),
-		filepath.Join(dir, keys.AuthorityDir, "ca.key"))
+	ca, err := tlsconf.LoadAuthority(filepath.Join(dir, keygen.AuthorityDir, "ca.crt"),
+		filepath.Join(dir, keygen.AuthorityDir, "ca.key"))
 	if err != nil {
 		return err
 	}
-	if ca.NotAfter().Before(now.Add(2 * keys.CertificateValidity)) {
+	if ca.NotAfter().Before(now.Add(2 * keygen.CertificateValidity)) {
 		return fmt.Errorf("the CA in %s expires at %s: replace it as described in docs/operations/security.md",
 			CASecret, ca.NotAfter().Format(time.RFC3339))
 	}
@@ -106,7 +106,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	expiry, err := earliestExpiry(oldTLSData)
-	if err == nil && expiry.Sub(now) > keys.CertificateValidity/3 && !force {
+	if err == nil && expiry.Sub(now) > keygen.CertificateValidity/3 && !force {
 		log.Info("certificates do not need renewal yet", "until", expiry)
 		return nil
 	}
@@ -128,7 +128,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 	if err := store.ReplaceSecret(ctx, TLSSecret, version, updated); err != nil {
 		return err
 	}
-	log.Info("certificates renewed", "until", now.Add(keys.CertificateValidity))
+	log.Info("certificates renewed", "until", now.Add(keygen.CertificateValidity))
 	return nil
 }
 
@@ -185,7 +185,7 @@ func parseCertificate(pemData []byte) (*x509.Certificate, error) {
 // roles lists the programs that each get their own certificate.
 var roles = []string{"edge", "queue", "scaler"}
 
-// exportSecrets writes the existing Secrets to a temporary directory, in the layout of package keys. The
+// exportSecrets writes the existing Secrets to a temporary directory, in the layout of package keygen. The
 // caller removes dir.
 func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists map[string]bool, err error) {
 	dir, err = os.MkdirTemp("", "slimfaas-certs-")
@@ -194,7 +194,7 @@ func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists m
 	}
 	exists = map[string]bool{}
 	for name, targetDir := range map[string]string{
-		CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir, TLSSecret: "",
+		CASecret: filepath.Join(dir, keygen.AuthorityDir), BusSecret: dir, TLSSecret: "",
 	} {
 		data, _, found, err := store.Secret(ctx, name)
 		if err != nil {
@@ -221,7 +221,7 @@ func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists m
 
 // generateSecrets generates whatever dir lacks, and returns the data of each Secret by name.
 func generateSecrets(dir string) (map[string]map[string][]byte, error) {
-	if err := keys.EnsureSecrets(dir); err != nil {
+	if err := keygen.EnsureSecrets(dir); err != nil {
 		return nil, err
 	}
 	var queueNodeNames []string
@@ -234,7 +234,7 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 		if role == "queue" {
 			extraNames = queueNodeNames
 		}
-		if err := keys.ProvisionProcess(dir, role, role, extraNames...); err != nil {
+		if err := keygen.ProvisionProcess(dir, role, role, extraNames...); err != nil {
 			return nil, err
 		}
 		for fileName, secretKey := range map[string]string{
@@ -247,13 +247,13 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 			generated[TLSSecret][secretKey] = content
 		}
 	}
-	for secret, sourceDir := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir} {
+	for secret, sourceDir := range map[string]string{CASecret: filepath.Join(dir, keygen.AuthorityDir), BusSecret: dir} {
 		entries, err := os.ReadDir(sourceDir)
 		if err != nil {
 			return nil, fmt.Errorf("read the secrets: %w", err)
 		}
 		for _, entry := range entries {
-			if entry.IsDir() || entry.Name() == keys.AgentTokenFile {
+			if entry.IsDir() || entry.Name() == keygen.AgentTokenFile {
 				continue
 			}
 			content, err := os.ReadFile(filepath.Join(sourceDir, entry.Name()))

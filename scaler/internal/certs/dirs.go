@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
@@ -34,7 +34,7 @@ const (
 // chown gives a file to the user that the images run as.
 func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) error, log *slog.Logger) error {
 	caDir := filepath.Join(dir, caDirName)
-	if err := keys.EnsureSecrets(caDir); err != nil {
+	if err := keygen.EnsureSecrets(caDir); err != nil {
 		return err
 	}
 	for _, role := range roles {
@@ -45,10 +45,10 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 					extraNames = append(extraNames, fmt.Sprintf("queue-%d", i))
 				}
 			}
-			if err := keys.ProvisionProcess(caDir, role, role, extraNames...); err != nil {
+			if err := keygen.ProvisionProcess(caDir, role, role, extraNames...); err != nil {
 				return err
 			}
-			log.Info("certificate issued", "for", role, "until", now.Add(keys.CertificateValidity))
+			log.Info("certificate issued", "for", role, "until", now.Add(keygen.CertificateValidity))
 		}
 		entries, err := os.ReadDir(filepath.Join(caDir, role))
 		if err != nil {
@@ -68,7 +68,7 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 			}
 		}
 	}
-	if err := installSecret(filepath.Join(caDir, keys.AgentTokenFile), filepath.Join(dir, driverDirName), 0,
+	if err := installSecret(filepath.Join(caDir, keygen.AgentTokenFile), filepath.Join(dir, driverDirName), 0,
 		chown); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 func trustsUsersCA(programDir, caDir string) bool {
 	// A missing file has no certificates.
 	bundle, _ := os.ReadFile(filepath.Join(programDir, tlsconf.CAFile))
-	currentCA, _ := os.ReadFile(filepath.Join(caDir, keys.AuthorityDir, "ca.crt"))
+	currentCA, _ := os.ReadFile(filepath.Join(caDir, keygen.AuthorityDir, "ca.crt"))
 	if bytes.Equal(bundle, currentCA) {
 		return false
 	}
@@ -101,12 +101,12 @@ func hasValidCertificate(caDir, role string, now time.Time) bool {
 		return false
 	}
 	roleCA, _ := os.ReadFile(filepath.Join(caDir, role, tlsconf.CAFile))
-	currentCA, err := os.ReadFile(filepath.Join(caDir, keys.AuthorityDir, "ca.crt"))
+	currentCA, err := os.ReadFile(filepath.Join(caDir, keygen.AuthorityDir, "ca.crt"))
 	if err != nil || !bytes.Equal(roleCA, currentCA) {
 		return false
 	}
 	expiry, err := parseExpiry(certificate)
-	return err == nil && expiry.Sub(now) > keys.CertificateValidity/3
+	return err == nil && expiry.Sub(now) > keygen.CertificateValidity/3
 }
 
 // installSecret atomically copies a secret into a program's directory, readable only by the user ownerID. The

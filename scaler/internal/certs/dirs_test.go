@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/certs"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -39,10 +39,10 @@ func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 	}
 	now := time.Now()
 	firstCert := initAndReadQueueCert(now)
-	if initAndReadQueueCert(now.Add(keys.CertificateValidity/2)) != firstCert {
+	if initAndReadQueueCert(now.Add(keygen.CertificateValidity/2)) != firstCert {
 		t.Error("a certificate was replaced halfway through its lifetime")
 	}
-	if initAndReadQueueCert(now.Add(keys.CertificateValidity*3/4)) == firstCert {
+	if initAndReadQueueCert(now.Add(keygen.CertificateValidity*3/4)) == firstCert {
 		t.Error("a certificate close to expiry was not replaced")
 	}
 	// Files are chowned under their temporary name, which ends in .new.

@@ -19,7 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -131,7 +131,7 @@ func MayBeRunning(ctx context.Context, dir string) bool {
 
 // Restart asks the stack's supervisor for a restart, and does not wait for it.
 func (s Stack) Restart(ctx context.Context, request wire.LocalRestart) error {
-	token, err := secretfile.Read(filepath.Join(s.Dir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(s.Dir, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (s Stack) Restart(ctx context.Context, request wire.LocalRestart) error {
 // fetchStatus requests the status from the supervisor whose state directory is dir. The supervisor's API,
 // also called the agent API, requires a token that is stored there.
 func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
-	token, err := secretfile.Read(filepath.Join(dir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(dir, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		return wire.LocalStatus{}, fmt.Errorf("nothing has run in %s: %w", dir, err)
 	}

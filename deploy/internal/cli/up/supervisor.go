@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
@@ -75,7 +75,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*a
 // tryConnect returns a client for the running supervisor, or nil if none responds.
 func (l stackLocation) tryConnect(ctx context.Context) *agentapi.Client {
 	// The agent token authenticates requests to the supervisor's API.
-	token, err := secretfile.Read(filepath.Join(l.stateDir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(l.stateDir, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		return nil
 	}

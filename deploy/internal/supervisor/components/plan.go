@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
@@ -131,7 +131,7 @@ func (p launchPlan) issueCertificates() error {
 		{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName},
 	} {
 		for i := range component.count {
-			if err := keys.ProvisionProcess(p.stateDir.Path("secrets"), component.role, component.name(i)); err != nil {
+			if err := keygen.ProvisionProcess(p.stateDir.Path("secrets"), component.role, component.name(i)); err != nil {
 				return err
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
@@ -140,7 +140,7 @@ func describePortHolder(ctx context.Context, port int, ownStateDir string) strin
 
 // findListeningFunction describes the function of another stack that has port in its SlimFaas/Listen, or returns "".
 func findListeningFunction(ctx context.Context, stateDir string, port int) string {
-	token, err := secretfile.Read(filepath.Join(stateDir, "secrets"), keys.AgentTokenFile)
+	token, err := secretfile.Read(filepath.Join(stateDir, "secrets"), keygen.AgentTokenFile)
 	if err != nil {
 		return ""
 	}

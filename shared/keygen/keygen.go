@@ -1,7 +1,7 @@
-// Package keys generates the secrets (keys, tokens and certificates) of an installation, in a directory that
+// Package keygen generates the secrets (keys, tokens and certificates) of an installation, in a directory that
 // only its owner can read. On a single machine the programs read that directory, and in Kubernetes its files
 // become Secrets. No secret is ever passed in arguments or in the environment.
-package keys
+package keygen
 
 import (
 	"crypto/rand"
