@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // DefaultWakeAllTimeout is the default time limit for waking all functions.
@@ -56,8 +56,8 @@ components have been stopped at the same time, as by an uninstall.`,
 			}
 			ctx, cancel := context.WithTimeout(ctx, *timeout)
 			defer cancel()
-			return WaitUntilAwake(ctx, c.OutOrStdout(), func(ctx context.Context) (hold.Progress, error) {
-				var progress hold.Progress
+			return WaitUntilAwake(ctx, c.OutOrStdout(), func(ctx context.Context) (override.Progress, error) {
+				var progress override.Progress
 				err := e.DoJSON(ctx, http.MethodGet, "/keep-awake", nil, &progress)
 				return progress, err
 			})
@@ -69,7 +69,7 @@ components have been stopped at the same time, as by an uninstall.`,
 // WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the
 // functions that are not awake and the Services that depend on SlimFaas. It returns an error if some functions are
 // still not ready. poll fetches the progress of the request to keep all functions awake.
-func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
+func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (override.Progress, error)) error {
 	progress, err := poll(ctx)
 	for (err != nil || len(progress.Pending) > 0) && notify.Sleep(ctx, wakeAllPollInterval) {
 		next, nextErr := poll(ctx)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const handoverPollInterval = 250 * time.Millisecond
@@ -21,14 +21,14 @@ const handoverPollInterval = 250 * time.Millisecond
 func handOverServices(
 	ctx context.Context, out io.Writer, queue *queueclient.Client, services []*wire.RoutedService, openRestricted bool,
 ) {
-	var request hold.Handover
+	var request override.Handover
 	isPending := func(s *wire.RoutedService) bool { return request.Since == 0 || s.GetHandoverUnixMs() != request.Since }
-	if err := submitUntilRecorded(ctx, queue, hold.HandoverOp(openRestricted)); err != nil {
+	if err := submitUntilRecorded(ctx, queue, override.HandoverOp(openRestricted)); err != nil {
 		fmt.Fprintf(out, "the queue did not record the request to hand the Services over: %v\n", err)
 	}
 	for slices.ContainsFunc(services, isPending) && notify.Sleep(ctx, handoverPollInterval) {
 		if facts, err := queue.Facts(ctx); err == nil {
-			request = hold.FindHandover(facts.GetOverrides())
+			request = override.FindHandover(facts.GetOverrides())
 		}
 		// A new leader's first table may lack the Services.
 		if _, current, err := readWakeProgress(ctx, queue); err == nil && len(current) > 0 {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/edge/internal/app"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -22,6 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const preUninstallUsage = `usage: edge pre-uninstall [--timeout 90s] [--open-restricted-services]
@@ -74,7 +74,7 @@ func prepareUninstall(
 	}
 	defer queue.Close()
 	// The keep-awake override makes the scalers wake every function and keep it awake.
-	if err := submitUntilRecorded(ctx, queue, hold.KeepAwakeOp(time.Until(deadline))); err != nil {
+	if err := submitUntilRecorded(ctx, queue, override.KeepAwakeOp(time.Until(deadline))); err != nil {
 		return fmt.Errorf("the queue did not record the request to wake all functions: %w", err)
 	}
 	// If Services are routed, a function that never becomes ready must leave time to hand them over.
@@ -82,7 +82,7 @@ func prepareUninstall(
 	wakeCtx, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
 	var services []*wire.RoutedService
-	err = cli.WaitUntilAwake(wakeCtx, terminal.Out, func(ctx context.Context) (hold.Progress, error) {
+	err = cli.WaitUntilAwake(wakeCtx, terminal.Out, func(ctx context.Context) (override.Progress, error) {
 		progress, current, err := readWakeProgress(ctx, queue)
 		if len(current) > 0 {
 			services = current
@@ -151,14 +151,14 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 
 // readWakeProgress reports how many functions are awake, according to a queue node's copy of the function
 // table. It also returns the routed Services.
-func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, []*wire.RoutedService, error) {
+func readWakeProgress(ctx context.Context, queue *queueclient.Client) (override.Progress, []*wire.RoutedService, error) {
 	var services []*wire.RoutedService
 	var records []*wire.FunctionRecord
 	scalerHasPublished := false
 	// The nil argument means that there is no earlier copy of the table, so all records are fetched.
 	for page, err := range queue.PullTable(ctx, nil) {
 		if err != nil {
-			return hold.Progress{}, nil, err
+			return override.Progress{}, nil, err
 		}
 		// The epoch numbers the terms of leading scalers, and is 0 until one has published the table.
 		scalerHasPublished = scalerHasPublished || page.GetDigest().GetVersion().GetEpoch() > 0
@@ -170,7 +170,7 @@ func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Prog
 		}
 	}
 	if !scalerHasPublished {
-		return hold.Progress{}, nil, errors.New("no scaler has published the list of functions")
+		return override.Progress{}, nil, errors.New("no scaler has published the list of functions")
 	}
-	return hold.ProgressOf(records), services, nil
+	return override.ProgressOf(records), services, nil
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
@@ -170,7 +170,7 @@ func (q previewQueue) storeEverything(namespace string) statusview.Namespace {
 	q.subscribe("shared", api, false)
 	q.writeValue(namespace, "seeded", "")
 	q.addWorkerName("pdf-"+namespace, namespace)
-	q.submit(q.client, hold.PauseOp(api), hold.SleepOp(api, time.Hour), hold.ForceOp(api, 0, time.Hour),
+	q.submit(q.client, override.PauseOp(api), override.SleepOp(api, time.Hour), override.ForceOp(api, 0, time.Hour),
 		&wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: api, ForMs: 3_600_000}}})
 	jobs, begun := q.jobs(), newID()
 	jobs.submit(&wire.JobSubmit{Id: begun, Job: "seed." + namespace})
@@ -257,7 +257,7 @@ func TestErasureSparesWhatOnlyLooksLikeThePreviews(t *testing.T) {
 		q.submitWorkloadCall("api.pr-7", "api.pr-7.prod")
 		q.publishTable("*", "api.pr-7.prod", "api.pr-70")
 		q.submitWorkloadCall("api.pr-70", "api.pr-70")
-		q.submit(q.client, hold.PauseOp("api.pr-7.prod"))
+		q.submit(q.client, override.PauseOp("api.pr-7.prod"))
 		q.addWorkerName("pdf@pr-7", "prod")
 		q.submitCall(q.client, "pdf@pr-7")
 		q.writeValue("pr-70", "seeded", "")

@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 func TestCallExpiresDuringAPause(t *testing.T) {
@@ -14,7 +14,7 @@ func TestCallExpiresDuringAPause(t *testing.T) {
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1) // without a replica
 	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(10 * time.Second)})
-	pause := hold.PauseOp("f").GetSetScale()
+	pause := override.PauseOp("f").GetSetScale()
 	fx.commit(raftcmd.SetOverride{
 		Function:    pause.GetFunction(),
 		Replicas:    pause.GetReplicas(),

@@ -8,7 +8,7 @@ import (
 	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/schedule"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // inventory counts by namespace. The entry "" collects what has no owner.
@@ -29,11 +29,11 @@ func (v *view) list(maxDataItems int) []statusview.Namespace {
 	v.countJobs(all)
 	v.countStreams(all)
 	v.countData(all, maxDataItems)
-	for _, override := range v.machine.Overrides() {
-		if preview, ok := hold.ParsePreview(override.Function); ok {
+	for _, stored := range v.machine.Overrides() {
+		if preview, ok := override.ParsePreview(stored.Function); ok {
 			all.of(preview.Namespace).IsPreview = true
-		} else if override.UntilUnixMs > v.nowUnixMs {
-			all.of(v.ownerOfOverride(override.Function)).Overrides++
+		} else if stored.UntilUnixMs > v.nowUnixMs {
+			all.of(v.ownerOfOverride(stored.Function)).Overrides++
 		}
 	}
 	list := []statusview.Namespace{}

@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // view is the replicated state together with the function table. It is valid only inside Node.View.
@@ -105,7 +105,7 @@ func ownerOfCallSchedule(record *wire.CallSchedule) string {
 }
 
 func (v *view) ownerOfOverride(name string) string {
-	function, isPause := hold.FunctionOf(name)
+	function, isPause := override.FunctionOf(name)
 	switch {
 	case function == "", !v.names.HasHomeNamespace():
 		return ""

@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -55,15 +55,15 @@ func (s *Service) ChangePreviews(ctx context.Context, request *wire.ChangePrevie
 	return errors.Join(errs...)
 }
 
-func previewOf(p *wire.Preview) hold.Preview {
-	return hold.Preview{
+func previewOf(p *wire.Preview) override.Preview {
+	return override.Preview{
 		Namespace: p.GetNamespace(),
 		UID:       p.GetUid(),
 	}
 }
 
 // sortDeleted decides what happens now to the previews whose Namespace is gone. The caller holds mu.
-func (s *Service) sortDeleted(deleted []*wire.Preview) (release []*wire.Preview, erase []hold.Preview) {
+func (s *Service) sortDeleted(deleted []*wire.Preview) (release []*wire.Preview, erase []override.Preview) {
 	s.read(func(v *view) {
 		recorded := recordedPreviews(v.machine)
 		for _, p := range deleted {
@@ -89,7 +89,7 @@ func (s *Service) sortDeleted(deleted []*wire.Preview) (release []*wire.Preview,
 }
 
 // erasePreview erases until nothing is left or the deadline has passed. The caller holds mu.
-func (s *Service) erasePreview(ctx context.Context, preview hold.Preview, deadline time.Time) error {
+func (s *Service) erasePreview(ctx context.Context, preview override.Preview, deadline time.Time) error {
 	for time.Now().Before(deadline) {
 		isDone, err := s.eraseBatch(ctx, preview.Namespace)
 		if err != nil {
@@ -108,9 +108,9 @@ func (s *Service) erasePreview(ctx context.Context, preview hold.Preview, deadli
 	return nil
 }
 
-func recordedPreviews(m *fsm.Machine) (previews []hold.Preview) {
-	for _, override := range m.Overrides() {
-		if preview, ok := hold.ParsePreview(override.Function); ok {
+func recordedPreviews(m *fsm.Machine) (previews []override.Preview) {
+	for _, stored := range m.Overrides() {
+		if preview, ok := override.ParsePreview(stored.Function); ok {
 			previews = append(previews, preview)
 		}
 	}
@@ -122,7 +122,7 @@ func (s *Service) OnApplied(_ uint64, changes []fsm.Change) {
 	hasChanged := changes == nil
 	for i := 0; i < len(changes) && !hasChanged; i++ {
 		if changes[i].Topic == fsm.TopicOverride {
-			_, hasChanged = hold.ParsePreview(changes[i].Override.Function)
+			_, hasChanged = override.ParsePreview(changes[i].Override.Function)
 		}
 	}
 	if hasChanged {

@@ -1,6 +1,6 @@
 // Package namespaces lists and erases what the queue stores for a Kubernetes namespace. It runs on the queue's leader.
 //
-// A preview is recorded as an override (hold.Preview), which every release keeps without acting on it. The leading
+// A preview is recorded as an override (override.Preview), which every release keeps without acting on it. The leading
 // scaler says when its Namespace is gone. The record is deleted last, so whoever leads next continues the erasure.
 //
 // Nothing is erased while the namespace has a function or a job, or may have one because it is not watched. Neither is
@@ -23,7 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/functiontable"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // maxLeftovers limits the result of Leftovers.
@@ -58,7 +58,7 @@ type Service struct {
 	// mu is held while a batch is planned and proposed, so that none follows the deletion of its preview's record.
 	mu sync.Mutex
 	// unpublishedSince holds when each deleted preview was first found without a function or job.
-	unpublishedSince map[hold.Preview]time.Time
+	unpublishedSince map[override.Preview]time.Time
 }
 
 // New returns a Service.
@@ -68,7 +68,7 @@ func New(node Node, functions *functiontable.Table, names *naming.Resolver, log 
 		table:            functions,
 		names:            names,
 		log:              log,
-		unpublishedSince: map[hold.Preview]time.Time{},
+		unpublishedSince: map[override.Preview]time.Time{},
 	}
 }
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -40,7 +40,7 @@ func (a *App) watchPauses(ctx context.Context) error {
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
 			// bin/local, which runs functions as processes on this machine, reads this list so that it does
 			// not start paused functions itself.
-			err = hold.WritePaused(a.LocalStateDir, paused)
+			err = override.WritePaused(a.LocalStateDir, paused)
 			if err != nil {
 				a.Log.Warn("the local stack may start paused functions", "err", err)
 			}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // hasClosure returns a condition that is true while the function's first replica is published with the closure.
@@ -33,7 +33,7 @@ func (fx *fixture) restartOrPause(command string, timeout *time.Duration) {
 	fx.t.Helper()
 	if command == "pause" {
 		fx.setOperatorTimeout("f", drain.Pause, timeout)
-		fx.applyOverrideOp(hold.PauseOp("f"))
+		fx.applyOverrideOp(override.PauseOp("f"))
 		return
 	}
 	fx.setOperatorTimeout("f", drain.Restart, timeout)
@@ -98,7 +98,7 @@ func TestPauseAwaitsAsyncCallsUnlessItHasATimeout(t *testing.T) {
 	runWithOneReplica(t, func(fx *fixture, _ *scriptedChecker) {
 		fx.reportAsyncCalls(&wire.FunctionDemand{Function: "f", Awaiting: 1})
 		synctest.Sleep(15 * time.Second)
-		fx.applyOverrideOp(hold.PauseOp("f"))
+		fx.applyOverrideOp(override.PauseOp("f"))
 		isStopped := func() bool { return fx.requestedReplicas("f") == 0 }
 		fx.assertNever("stopped", 6*time.Minute, isStopped)
 		if awaited := strings.Join(fx.explain("f").WaitingFor, ""); !strings.Contains(awaited, "async calls") {

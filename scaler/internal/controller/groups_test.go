@@ -10,8 +10,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // runWithGroup runs body as the leader of a group with the members a and b, which have the extra annotations.
@@ -261,7 +261,7 @@ func TestGroupsOfDifferentNamespacesAreIndependent(t *testing.T) {
 
 func TestKeepAwakeStartsOneMember(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
-		fx.applyOverrideOp(hold.KeepAwakeOp(time.Second))
+		fx.applyOverrideOp(override.KeepAwakeOp(time.Second))
 		fx.waitUntil("a is ready", time.Second, fx.isReady("a"))
 		fx.assertNever("b starts", 2*time.Minute, fx.isRequested("b"))
 		if status := fx.lastRecord("b").GetKeepAwake(); status != wire.KeepAwake_KEEP_AWAKE_SKIPPED {

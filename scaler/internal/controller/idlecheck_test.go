@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // scriptedChecker gives each replica the outcome that a test has set, and IdlePassed by default. It also collects
@@ -201,7 +201,7 @@ func TestSleepRequestAwaitsTheIdleCheckUnlessForced(t *testing.T) {
 		fx.setOverride("f", 0, time.Hour)
 		fx.expectRecordStays("f", "1 READY", time.Minute)
 		fx.setOverride("f", 0, time.Minute)
-		fx.setOverride(hold.ForceOp("f", 0, time.Minute).GetSetScale().GetFunction(), 0, time.Minute)
+		fx.setOverride(override.ForceOp("f", 0, time.Minute).GetSetScale().GetFunction(), 0, time.Minute)
 		fx.waitForRequested("f", 0, time.Second)
 	})
 }
@@ -215,7 +215,7 @@ func TestPauseAndRestartSkipTheIdleCheck(t *testing.T) {
 			return slices.Contains(fx.orchestrator.RequestLog(), "scale f 0 [f-0]")
 		})
 		fx.waitUntil("it is back", 5*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
-		pause := hold.PauseOp("f").GetSetScale()
+		pause := override.PauseOp("f").GetSetScale()
 		fx.setOverride(pause.GetFunction(), 0, time.Duration(pause.GetForMs())*time.Millisecond)
 		fx.waitForRequested("f", 0, time.Second)
 	})

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // applyOverrideOp stores the override of a SetScale operation in the fake queue.
@@ -24,7 +24,7 @@ func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 		fx.orchestrator.AddFunction("db", map[string]string{"SlimFaas/ReplicasMin": "2"})
 		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("ready", time.Minute, func() bool { return fx.recordSummary("db") == "2 READY READY" })
-			fx.applyOverrideOp(hold.PauseOp("db"))
+			fx.applyOverrideOp(override.PauseOp("db"))
 			fx.waitUntil("stopped", time.Minute, func() bool { return fx.explain("db").Pause.Stopped })
 			synctest.Sleep(time.Second)
 			if _, err := fx.orchestrator.Wake(fx.t.Context(), "db", "", 1); err != nil {
@@ -55,7 +55,7 @@ func TestPauseAndRestartStopFrozenReplica(t *testing.T) {
 
 			fx.orchestrator.EditWorkload("db", freeze)
 			fx.orchestrator.SetFailHook(func(string, bool) error { return orchestrator.ErrUnreachable })
-			fx.applyOverrideOp(hold.PauseOp("db"))
+			fx.applyOverrideOp(override.PauseOp("db"))
 			fx.assertNever("success while it is frozen", 5*time.Second, isReportedStopped)
 			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { // no address, as on a private network
 				f.Replicas = []orchestrator.Replica{{Name: "db-0", Phase: orchestrator.TerminatingOrFailed}}
@@ -73,7 +73,7 @@ func TestCallsWaitingForPausedFunctionAreNotSavedAsActivity(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.AddFunction("db", nil)
-		fx.applyOverrideOp(hold.PauseOp("db"))
+		fx.applyOverrideOp(override.PauseOp("db"))
 		fx.queue.demand = &wire.DemandReport{
 			Term:      1,
 			Full:      true,

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // queueState is the latest state read from the queue service, with times converted to this process's clock.
@@ -24,7 +24,7 @@ type queueState struct {
 	liveEdges     []demand.Edge
 	edgeExpiredAt map[string]time.Time // edges whose session expired without a clean shutdown, by name
 	keepAwake     *keepAwakeRequest    // nil if there is no request
-	handover      hold.Handover
+	handover      override.Handover
 }
 
 // keepAwakeRequest is an operator's request to keep every function awake.
@@ -132,21 +132,21 @@ func newQueueState(snapshot queueSnapshot) queueState {
 			ExpiresAt: toLocal(override.GetUntilUnixMs()),
 		}
 	}
-	for _, name := range hold.ForcedFunctions(snapshot.response.GetOverrides()) {
+	for _, name := range override.ForcedFunctions(snapshot.response.GetOverrides()) {
 		state.overrides[name].Force = true
 	}
-	for name, requestedAtMs := range hold.Sleeps(snapshot.response.GetOverrides()) {
+	for name, requestedAtMs := range override.Sleeps(snapshot.response.GetOverrides()) {
 		state.overrides[name].SleepRequestedAt = toLocal(requestedAtMs)
 		state.overrides[name].SleepID = requestedAtMs
 	}
 	// A request to keep every function awake is stored as a special override.
-	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
+	if request, ok := override.FindKeepAwake(snapshot.response.GetOverrides()); ok {
 		state.keepAwake = &keepAwakeRequest{
 			requestedAt:          toLocal(request.Since),
 			dependencyWaitEndsAt: toLocal(request.Since).Add(request.OrderTimeout),
 		}
 	}
-	state.handover = hold.FindHandover(snapshot.response.GetOverrides())
+	state.handover = override.FindHandover(snapshot.response.GetOverrides())
 	for _, session := range snapshot.response.GetSessions() {
 		switch {
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:

@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // scenarioLength is the time in which calls, commands and disturbances begin.
@@ -136,18 +136,18 @@ func (s *scenario) scheduleCommand(random *rand.Rand, at time.Time, w *simulated
 	case 4:
 		s.schedule(at, "pause "+w.Name, func() {
 			s.setOperatorTimeout(w.Name, drain.Pause, timeout)
-			s.store(hold.PauseOp(w.Name))
+			s.store(override.PauseOp(w.Name))
 		})
 		s.schedule(at.Add(duration), "resume "+w.Name, func() {
-			s.store(hold.ResumeOp(w.Name))
+			s.store(override.ResumeOp(w.Name))
 		})
 	case 5:
 		isForced := random.IntN(2) == 0
 		s.schedule(at, "sleep "+w.Name, func() {
 			s.store(scaleOp(w.Name, 0, 10*time.Second))
-			s.store(hold.SleepOp(w.Name, 10*time.Second))
+			s.store(override.SleepOp(w.Name, 10*time.Second))
 			if isForced {
-				s.store(hold.ForceOp(w.Name, 0, 10*time.Second))
+				s.store(override.ForceOp(w.Name, 0, 10*time.Second))
 			}
 		})
 	case 6:

@@ -6,8 +6,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // syncServices passes the uninstall hook's request for a handover to the orchestrator, and puts the state of the routed
@@ -20,7 +20,7 @@ func (t *leaderTerm) syncServices(now time.Time) *wire.FunctionRecord {
 	if !t.queueState.readAt.IsZero() {
 		handover := t.queueState.handover
 		if stage, _ := t.keepAwakeStage(now); stage == decide.KeepAwakeOff {
-			handover = hold.Handover{} // it may be left from an earlier installation
+			handover = override.Handover{} // it may be left from an earlier installation
 		}
 		router.SetHandover(handover)
 	}

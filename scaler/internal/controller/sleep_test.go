@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // An override of zero replicas (slimfaas sleep) directly follows a restart, scale or wake command. Nothing
@@ -74,7 +74,7 @@ func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 // putToSleep does what `slimfaas sleep f` does.
 func (fx *fixture) putToSleep() {
 	fx.setOverride("f", 0, 10*time.Second)
-	fx.applyOverrideOp(hold.SleepOp("f", 10*time.Second))
+	fx.applyOverrideOp(override.SleepOp("f", 10*time.Second))
 }
 
 // runWithIdleTimeout runs body while the function f is awake, and has an idle timeout of a minute.

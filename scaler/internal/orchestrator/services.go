@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // ServiceRouter is an Orchestrator that can point its own service addresses at the edges.
@@ -18,7 +18,7 @@ type ServiceRouter interface {
 	)
 	// SetHandover tells the leader whether an uninstall has asked for a handover. Until its first call in a term,
 	// Services that were handed over stay as they are.
-	SetHandover(hold.Handover)
+	SetHandover(override.Handover)
 	// RoutedServices returns the Services that depend on SlimFaas, sorted by name. The caller must not modify them.
 	RoutedServices() []ServiceStatus
 	// ServicesWithSelector returns the Services that name a workload but still select pods, sorted by name.

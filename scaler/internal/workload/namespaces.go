@@ -7,9 +7,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 var _ orchestrator.NamespaceSink = (*Set)(nil)
@@ -111,8 +111,8 @@ func (f *Function) isInPreview() bool {
 // setRecordedPreviews takes the previews from the queue's overrides. The caller holds mu.
 func (s *Set) setRecordedPreviews(overrides []*wire.Override) {
 	uids := map[string][]string{}
-	for _, override := range overrides {
-		if preview, ok := hold.ParsePreview(override.GetFunction()); ok {
+	for _, stored := range overrides {
+		if preview, ok := override.ParsePreview(stored.GetFunction()); ok {
 			uids[preview.Namespace] = append(uids[preview.Namespace], preview.UID)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // pauseState records which functions an operator has paused, that is, holds at zero replicas. Its map is
@@ -36,7 +36,7 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	s.pausesReadAt = readAt
 	s.setRecordedPreviews(overrides)
 	pausedAt := map[string]time.Time{}
-	for subject := range hold.ActivePauses(overrides) {
+	for subject := range override.ActivePauses(overrides) {
 		learnedAt, known := s.pauses.pausedAt[subject]
 		if !known {
 			learnedAt = s.now()
@@ -51,7 +51,7 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 
 // PauseKey returns the name under which a pause of the function is stored.
 func (s *Set) PauseKey(fn *Function) string {
-	return hold.PauseSubject(fn.Name, fn.Namespace, s.Namespace)
+	return override.PauseSubject(fn.Name, fn.Namespace, s.Namespace)
 }
 
 // PausesKnown reports whether the pauses have been read. Until then, no function may be started.
@@ -62,7 +62,7 @@ func (v *Snapshot) PausedSince(f *Function) (since time.Time, paused bool) {
 	if len(v.pauses.pausedAt) == 0 || f.Kind == wire.KindWorker {
 		return time.Time{}, false
 	}
-	since, paused = v.pauses.pausedAt[hold.PauseSubject(f.Name, f.Namespace, v.pauses.ownNamespace)]
+	since, paused = v.pauses.pausedAt[override.PauseSubject(f.Name, f.Namespace, v.pauses.ownNamespace)]
 	return since, paused
 }
 

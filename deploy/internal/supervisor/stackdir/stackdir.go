@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	holds "github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // DiscoveryCacheFile stores the port and health check detected for each function (replicas.DiscoveryCache).
@@ -36,9 +36,9 @@ func (s Dir) Path(parts ...string) string {
 }
 
 // IsPaused reports whether a function is kept at zero replicas by `slimfaas pause`. The scalers (the
-// autoscaling processes) record that in a file in this directory, which package holds reads.
+// autoscaling processes) record that in a file in this directory, which package override reads.
 func (s Dir) IsPaused(function string) bool {
-	return slices.Contains(holds.ReadPaused(s.Root), function)
+	return slices.Contains(override.ReadPaused(s.Root), function)
 }
 
 // LockTimeout is how long to wait for the previous supervisor to exit.
@@ -111,7 +111,7 @@ func (s Dir) DeleteData() error {
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
-	return removeAll(append(queueDirs, s.Path("runs"), s.Path(holds.PausedFile))...)
+	return removeAll(append(queueDirs, s.Path("runs"), s.Path(override.PausedFile))...)
 }
 
 // DeleteAll removes what DeleteData does, and also logs, port assignments, the discovery cache and secrets.

@@ -18,9 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/operatorapi"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // operatorFixture is an API with a fake scaler and a fake queue.
@@ -316,7 +316,7 @@ func TestExplain(t *testing.T) {
 func TestScaleMarksOnlyASleep(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]*wire.Op{
-		"fibonacci?until=called": hold.SleepOp("fibonacci", time.Minute), "fibonacci": hold.UndoSleepOp("fibonacci"),
+		"fibonacci?until=called": override.SleepOp("fibonacci", time.Minute), "fibonacci": override.UndoSleepOp("fibonacci"),
 	} {
 		fx := newOperatorFixture(t)
 		w := fx.putScale(apitest.LoopbackPeer, target, `{"Replicas":0}`)

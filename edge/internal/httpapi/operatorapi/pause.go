@@ -14,10 +14,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -63,16 +63,16 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 		return
 	}
 	// A pause is stored under a key that the scaler provides in the function table (PauseSubject), or under
-	// the function's name if there is none. Package hold builds and reads the scaling overrides for pausing
+	// the function's name if there is none. Package override builds and reads the scaling overrides for pausing
 	// and for keeping awake.
 	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
-	isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
+	isPaused := override.ActivePauses(state.GetOverrides())[pauseKey]
 	var ops []*wire.Op
 	switch {
 	case wantsPause && !isPaused:
-		ops = append(ops, hold.PauseOp(pauseKey))
+		ops = append(ops, override.PauseOp(pauseKey))
 	case !wantsPause && isPaused:
-		ops = append(ops, hold.ResumeOp(pauseKey))
+		ops = append(ops, override.ResumeOp(pauseKey))
 	}
 	if !o.applyOverrides(ctx, w, ops...) {
 		return
@@ -90,7 +90,7 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 }
 
 // resumeRemovedFunction ends the pause that a removed function left behind, or responds with 404 if there is none.
-// No record says which namespace the function had, so the operator must give the exact key; see hold.PauseSubject.
+// No record says which namespace the function had, so the operator must give the exact key; see override.PauseSubject.
 func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pauseKey string) {
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
@@ -99,11 +99,11 @@ func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pa
 		o.writeUnconfirmedChange(w, err)
 		return
 	}
-	if !hold.ActivePauses(state.GetOverrides())[pauseKey] {
+	if !override.ActivePauses(state.GetOverrides())[pauseKey] {
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	}
-	if o.applyOverrides(ctx, w, hold.ResumeOp(pauseKey)) {
+	if o.applyOverrides(ctx, w, override.ResumeOp(pauseKey)) {
 		o.Log.Info("operator paused or resumed a function", "fn", pauseKey, "paused", false)
 		w.WriteHeader(http.StatusNoContent)
 	}
@@ -154,7 +154,7 @@ type keepAwakeRequest struct {
 // serveKeepAwake serves /keep-awake. PUT wakes every function and keeps it awake, GET reports the progress,
 // and DELETE lets functions sleep again.
 func (o Routes) serveKeepAwake(w http.ResponseWriter, r *http.Request) {
-	op := hold.AllowSleepOp()
+	op := override.AllowSleepOp()
 	switch r.Method {
 	case http.MethodGet:
 		o.writeKeepAwakeProgress(w)
@@ -170,7 +170,7 @@ func (o Routes) serveKeepAwake(w http.ResponseWriter, r *http.Request) {
 				"The body must be empty or like {\"TimeoutSeconds\":90}, with a timeout between 1 second and 24 hours.")
 			return
 		}
-		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
+		op = override.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
@@ -189,7 +189,7 @@ func (o Routes) writeKeepAwakeProgress(w http.ResponseWriter) {
 	for _, f := range o.api.Functions.All() {
 		records = append(records, f.DetailedRecord().For(access.AnyOperator()))
 	}
-	httpapi.WriteJSON(w, hold.ProgressOf(records))
+	httpapi.WriteJSON(w, override.ProgressOf(records))
 }
 
 // applyOverrides submits operations on scaling overrides (pause, keep-awake) to the queue, in order. If one

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // scaleRequest is the body of PUT /scale, which sets a function's replica count for a limited time.
@@ -92,12 +92,12 @@ func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi
 // marks returns the operations that store the request's options beside its override.
 func (request *scaleRequest) marks(function string, duration time.Duration) (ops []*wire.Op) {
 	if request.Force {
-		ops = append(ops, hold.ForceOp(function, *request.Replicas, duration))
+		ops = append(ops, override.ForceOp(function, *request.Replicas, duration))
 	}
 	if request.untilCalled {
-		ops = append(ops, hold.SleepOp(function, duration))
+		ops = append(ops, override.SleepOp(function, duration))
 	} else if *request.Replicas == 0 {
-		ops = append(ops, hold.UndoSleepOp(function))
+		ops = append(ops, override.UndoSleepOp(function))
 	}
 	return ops
 }

@@ -401,7 +401,7 @@ schemas:
     required: []
     fields: {TimeoutSeconds: "The duration in seconds. The default is 90, and the maximum is 24 hours."}
   KeepAwakeProgress:
-    go: shared/hold.Progress
+    go: shared/wire/override.Progress
     text: How far waking all functions has progressed.
     fields:
       Ready: The number of functions that have a ready replica.
@@ -409,7 +409,7 @@ schemas:
       Skipped: The functions that will not be woken, because they are paused or not scaled by SlimFaas.
       Services: The Kubernetes Services that are routed through the edges and need their selector back before an uninstall, as `namespace/name`. Absent if there are none.
   UnreadyFunction:
-    go: shared/hold.Function
+    go: shared/wire/override.Function
     text: A function that has no ready replica.
     fields:
       Name: *name

@@ -18,9 +18,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -78,8 +78,8 @@ type Driver struct {
 	jobProblems    []string
 	log            *slog.Logger
 	listCount      atomic.Uint64
-	claims         atomic.Pointer[addressClaims] // those of cluster, for the watch of jobs
-	handover       atomic.Pointer[hold.Handover] // see serviceState
+	claims         atomic.Pointer[addressClaims]     // those of cluster, for the watch of jobs
+	handover       atomic.Pointer[override.Handover] // see serviceState
 	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
 	mu                       sync.Mutex

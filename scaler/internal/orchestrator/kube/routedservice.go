@@ -14,7 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // servicesGuide is the page that explains how to route a Service through the edges.
@@ -138,7 +138,7 @@ type serviceRouting struct {
 	// ownSlices are the EndpointSlices of this installation. They are the only record of the allocated ports.
 	ownSlices map[objectName]*discoveryv1.EndpointSlice
 	// handover is the input of the same name in serviceState, and statuses the result of the last plan.
-	handover *hold.Handover
+	handover *override.Handover
 	statuses map[objectName]serviceStatus
 	// slicesByService holds the slices of all managers, by Service and by the slice's name.
 	slicesByService map[objectName]map[string]*discoveryv1.EndpointSlice

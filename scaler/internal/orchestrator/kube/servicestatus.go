@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -92,7 +92,7 @@ func (r *serviceRouting) describeClosedServices(o *workloadObject) string {
 }
 
 // SetHandover implements orchestrator.ServiceRouter.
-func (d *Driver) SetHandover(handover hold.Handover) {
+func (d *Driver) SetHandover(handover override.Handover) {
 	if old := d.handover.Swap(&handover); old == nil || *old != handover {
 		d.routingChanged.Send()
 	}

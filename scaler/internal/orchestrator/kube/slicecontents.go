@@ -3,7 +3,7 @@ package kube
 import (
 	"strconv"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 // serviceState is everything that decides where a Service without a selector leads.
@@ -23,7 +23,7 @@ type serviceState struct {
 	isHandedOver       bool // all slices are, by the current handover, and they list a pod
 
 	// handover is nil on a standby, and on a leader that has not read the queue's state yet.
-	handover *hold.Handover
+	handover *override.Handover
 }
 
 func (s serviceState) isUninstalling() bool { return s.handover != nil && s.handover.Since != 0 }

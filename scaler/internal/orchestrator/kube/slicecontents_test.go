@@ -11,18 +11,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 func TestDecideContents(t *testing.T) {
 	t.Parallel()
-	var unknown *hold.Handover
-	running := &hold.Handover{}
-	uninstall := &hold.Handover{Since: 1}
-	override := &hold.Handover{Since: 1, OpensRestricted: true}
+	var unknown *override.Handover
+	running := &override.Handover{}
+	uninstall := &override.Handover{Since: 1}
+	forced := &override.Handover{Since: 1, OpensRestricted: true}
 	for _, c := range []struct {
 		workload, slices string
-		handover         *hold.Handover
+		handover         *override.Handover
 		want             sliceContents
 	}{
 		// Moving in.
@@ -43,7 +43,7 @@ func TestDecideContents(t *testing.T) {
 		{"unmarked workload", "", running, sliceContents{}},
 		{"unmarked workload", "edges", unknown, sliceContents{}},
 		{"unmarked workload", "", uninstall, sliceContents{handOver: true}},
-		{"unmarked workload", "all pods", override, sliceContents{pods: true, handOver: true}},
+		{"unmarked workload", "all pods", forced, sliceContents{pods: true, handOver: true}},
 		{"unmarked function", "edges", uninstall, sliceContents{edges: true, pods: true}},
 		// Uninstalling.
 		{"function", "edges", uninstall, sliceContents{edges: true, pods: true}},
@@ -51,9 +51,9 @@ func TestDecideContents(t *testing.T) {
 		{"workload", "all pods", uninstall, sliceContents{pods: true, handOver: true}},
 		{"restricted function", "edges", uninstall, sliceContents{handOver: true}},
 		{"invalid function", "edges", uninstall, sliceContents{handOver: true}},
-		{"restricted function", "edges", override, sliceContents{edges: true, pods: true}},
-		{"invalid function", "all pods", override, sliceContents{pods: true, handOver: true}},
-		{"", "", override, sliceContents{handOver: true}},
+		{"restricted function", "edges", forced, sliceContents{edges: true, pods: true}},
+		{"invalid function", "all pods", forced, sliceContents{pods: true, handOver: true}},
+		{"", "", forced, sliceContents{handOver: true}},
 		// After the handover.
 		{"function", "all pods, partly handed over", uninstall, sliceContents{pods: true, handOver: true}},
 		{"function", "all pods, partly handed over", unknown, sliceContents{leaveAlone: true}},
@@ -83,7 +83,7 @@ func TestDecideContents(t *testing.T) {
 // newServedFixture returns a fixture with the Service shop, an edge that listens for it, and a ready pod.
 func newServedFixture() *routingFixture {
 	f := newRoutingFixture(21000)
-	f.routing.handover = &hold.Handover{}
+	f.routing.handover = &override.Handover{}
 	f.addService("ns", "shop", corev1.ServiceSpec{})
 	f.reconcile(true)
 	f.addEdge("edge", nil)
@@ -169,7 +169,7 @@ func TestServiceFollowsPodsOfFormerFunction(t *testing.T) {
 func TestHandedOverSlicesAreLeftAloneUntilUndone(t *testing.T) {
 	t.Parallel()
 	f := newServedFixture()
-	f.routing.handover = &hold.Handover{Since: 1}
+	f.routing.handover = &override.Handover{Since: 1}
 	if status := f.expectSteps(t, "edge:21000 pod:80", "pod:80"); !status.isHandedOver {
 		t.Errorf("status %+v", status)
 	}
@@ -181,7 +181,7 @@ func TestHandedOverSlicesAreLeftAloneUntilUndone(t *testing.T) {
 	f.addService("ns", "shop", corev1.ServiceSpec{Selector: map[string]string{"app": "web"}})
 	f.expectSteps(t, "pod:80")
 	f.addService("ns", "shop", corev1.ServiceSpec{})
-	f.routing.handover = &hold.Handover{}
+	f.routing.handover = &override.Handover{}
 	f.expectSteps(t, "edge:21000 next:80 pod:80", "edge:21000")
 }
 
@@ -195,13 +195,13 @@ func TestRepeatedHandoverUsesCurrentPodsAndOverride(t *testing.T) {
 	t.Parallel()
 	f := newServedFixture()
 	f.requireKey("true")
-	f.routing.handover = &hold.Handover{Since: 1, OpensRestricted: true}
+	f.routing.handover = &override.Handover{Since: 1, OpensRestricted: true}
 	f.expectSteps(t, "edge:21000 pod:80", "pod:80")
 	f.addPod("next")
 	f.addPod("pod", deletedAt(f.now))
-	f.routing.handover = &hold.Handover{Since: 2, OpensRestricted: true}
+	f.routing.handover = &override.Handover{Since: 2, OpensRestricted: true}
 	f.expectSteps(t, "edge:21000 next:80", "next:80")
-	f.routing.handover = &hold.Handover{Since: 3}
+	f.routing.handover = &override.Handover{Since: 3}
 	if status := f.expectSteps(t, ""); !status.isClosed || !status.isHandedOver {
 		t.Errorf("status %+v", status)
 	}
@@ -211,7 +211,7 @@ func TestServiceClosedByHandoverIsExplainedAsClosed(t *testing.T) {
 	t.Parallel()
 	f := newServedFixture()
 	f.requireKey("true")
-	f.routing.handover = &hold.Handover{Since: 1}
+	f.routing.handover = &override.Handover{Since: 1}
 	f.routing.statuses = map[objectName]serviceStatus{{"ns", "shop"}: f.expectSteps(t, "")}
 	if w := f.workload(); w.IsBypassed || !strings.Contains(fmt.Sprint(w.DriverWarnings), "Service shop stays closed") {
 		t.Errorf("workload %+v", w)

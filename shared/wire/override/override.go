@@ -1,4 +1,4 @@
-// Package hold is the encoding of an operator's "pause" and "keep awake" as scale overrides.
+// Package override is the encoding of an operator's "pause" and "keep awake" as scale overrides.
 //
 // Both put autoscaling on hold indefinitely: the first holds one function at zero replicas, and the second
 // keeps all functions awake.
@@ -6,7 +6,7 @@
 // A scale override is a replica count with an expiry time that the queue stores under a function's name. This
 // package uses reserved names that no function can have, so it needs no Raft command or record format of its
 // own.
-package hold
+package override
 
 import (
 	"math"

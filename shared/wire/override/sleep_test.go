@@ -1,17 +1,17 @@
-package hold_test
+package override_test
 
 import (
 	"maps"
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 func TestSleepAppliesOnlyToItsOwnOverride(t *testing.T) {
 	t.Parallel()
-	op := hold.SleepOp("f", 10*time.Second).GetSetScale()
+	op := override.SleepOp("f", 10*time.Second).GetSetScale()
 	mark := &wire.Override{Function: op.GetFunction(), Replicas: op.GetReplicas(), UntilUnixMs: 60_010}
 	for name, c := range map[string]struct {
 		override *wire.Override
@@ -21,7 +21,7 @@ func TestSleepAppliesOnlyToItsOwnOverride(t *testing.T) {
 		"a later one":   {&wire.Override{Function: "f", UntilUnixMs: 61_000}, nil},
 		"another count": {&wire.Override{Function: "f", Replicas: 1, UntilUnixMs: 60_000}, nil},
 	} {
-		if got := hold.Sleeps([]*wire.Override{c.override, mark}); !maps.Equal(got, c.want) {
+		if got := override.Sleeps([]*wire.Override{c.override, mark}); !maps.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

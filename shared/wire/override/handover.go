@@ -1,4 +1,4 @@
-package hold
+package override
 
 import "github.com/slimfaas/slimfaas/shared/wire"
 
