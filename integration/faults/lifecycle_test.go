@@ -84,7 +84,7 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 // empty or was restarted, so that its memory use does not depend on that.
 func checkGCThreshold(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	const minHeapGrowth = 32 << 20 // as set by package shared/heap
+	const minHeapGrowth = 32 << 20 // as set by package shared/program/gctuning
 	for _, name := range c.Queues() {
 		c.Eventually(10*time.Second, name+" lets its heap grow by the floor", func() error {
 			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[name]["admin"]))

@@ -33,6 +33,6 @@ func TestCommandStartsWithLittleWork(t *testing.T) {
 			initBytes, maxInitBytes, trace)
 	}
 	if strings.Contains(string(trace), "\ngc 1 ") {
-		t.Error("slimfaas --version collected garbage, want no collection; see package shared/heap/startup")
+		t.Error("slimfaas --version collected garbage, want no collection; see package shared/program/gctuning/startup")
 	}
 }

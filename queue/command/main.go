@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/app"
 	"github.com/slimfaas/slimfaas/queue/internal/operate"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
@@ -109,7 +109,7 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 
 func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	// Keep the garbage collector from running often while the heap is still small, until the node stops.
-	defer heap.EnsureHeadroomForBuffers()()
+	defer gctuning.EnsureHeadroomForBuffers()()
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
-	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/program"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
@@ -79,7 +79,7 @@ func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 			envPrefix+"SECRETS_DIR is empty: this scaler cannot authenticate to the other programs; "+
 				"create the secrets with `scaler certs init --dir DIR`")
 	}
-	defer heap.TrimWhenQuiet()()
+	defer gctuning.TrimWhenQuiet()()
 	options.Log = log.With("node", options.Name)
 	if err := cfg.setOrchestrator(&options); err != nil {
 		return err

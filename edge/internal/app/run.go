@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/api/stats"
-	"github.com/slimfaas/slimfaas/shared/heap"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 )
 
 // Run serves until ctx is done or a component fails, and then shuts down in this order:
@@ -180,7 +180,7 @@ func (a *App) tuneHeap(ctx context.Context) {
 	if a.functionTable.WaitSynced(ctx) != nil {
 		return
 	}
-	defer heap.EnsureHeadroom()()
+	defer gctuning.EnsureHeadroom()()
 	<-ctx.Done()
 }
 

@@ -23,7 +23,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	"github.com/slimfaas/slimfaas/shared/heap"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 )
 
 // nodeProcessEnv makes the test binary run as a node. Its value is a JSON-encoded processConfig.
@@ -43,7 +43,7 @@ type processConfig struct {
 
 func TestMain(m *testing.M) {
 	if config := os.Getenv(nodeProcessEnv); config != "" {
-		defer heap.EnsureHeadroomForBuffers()() // tunes the garbage collector as the queue's main function does
+		defer gctuning.EnsureHeadroomForBuffers()() // tunes the garbage collector as the queue's main function does
 		if err := runNodeProcess(config); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)

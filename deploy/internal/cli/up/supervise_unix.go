@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/edge/cli"
-	"github.com/slimfaas/slimfaas/shared/heap"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 )
 
 // NewSuperviseCommand returns the hidden command that `slimfaas up` starts in the background to run a stack:
@@ -39,7 +39,7 @@ func NewSuperviseCommand(environ []string) *cobra.Command {
 			}
 			ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			defer heap.TrimWhenQuiet()()
+			defer gctuning.TrimWhenQuiet()()
 			return supervisor.Run(ctx, supervisor.Options{
 				Manifest:      &m,
 				StateDir:      args[0],

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/heap"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -132,7 +132,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		err := o.startDetached(c, args, sessions, projectDir)
 		return statedir.ExplainFullDisk(filepath.Dir(sessions.logPath(projectDir)), err)
 	}
-	defer heap.TrimWhenQuiet()()
+	defer gctuning.TrimWhenQuiet()()
 	printWarnings(c, app.manifest)
 	// Choose between the shared stack and one dedicated to this project.
 	location, err := o.locateStack(app.manifest)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/shared/heap"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning"
 )
 
 // errEvicted is the cause with which the context of an evicted stream is canceled.
@@ -152,7 +152,7 @@ func (s *Stream) updateCharge() {
 
 func (s *Stream) evict() {
 	s.budget.admission.recordEviction()
-	defer heap.Conserve()
+	defer gctuning.Conserve()
 	s.cancel(errEvicted) // first, so that the closed bodies are not taken for a fault of the caller or the replica
 	s.closeBodies()
 	s.mu.Lock()

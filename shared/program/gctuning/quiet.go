@@ -1,4 +1,4 @@
-package heap
+package gctuning
 
 import (
 	"context"

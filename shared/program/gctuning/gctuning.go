@@ -1,9 +1,9 @@
-// Package heap tunes the garbage collector to run less often in programs with a small heap. Headroom is how
+// Package gctuning tunes the garbage collector to run less often in programs with a small heap. Headroom is how
 // much a program may allocate between two collections. A program that allocates little gives its headroom
 // back to the operating system.
 //
 // Such a quiet program runs with a GOGC of 50. Setting GOGC in the environment turns the tuning off.
-package heap
+package gctuning
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/heap/startup"
+	"github.com/slimfaas/slimfaas/shared/program/gctuning/startup"
 )
 
 const (
