@@ -31,10 +31,10 @@ linters:
     depguard:
       rules:
         environment:
-          files: ["!**/config.go", "!**/main.go", "!**/*_test.go", "!**/integration/**", "!**/deploy/**", "!**/shared/settings/**"]
+          files: ["!**/config.go", "!**/main.go", "!**/*_test.go", "!**/integration/**", "!**/deploy/**", "!**/shared/program/settings/**"]
           deny:
             - pkg: github.com/caarlos0/env
-              desc: only shared/settings parses the environment
+              desc: only shared/program/settings parses the environment
         testify:
           deny:
             - pkg: github.com/stretchr/testify

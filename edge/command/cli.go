@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 // clientCommands returns the subcommands that send requests to a running edge. The edge binary repeats these

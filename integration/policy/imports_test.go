@@ -62,7 +62,7 @@ var allowedImporters = map[string][]string{
 		"scaler/internal/rpc",
 	},
 	"github.com/anishathalye/porcupine":  {"integration/history"},
-	"github.com/caarlos0/env":            {"shared/settings"},
+	"github.com/caarlos0/env":            {"shared/program/settings"},
 	"github.com/compose-spec/compose-go": {"deploy/internal/cli/validate"},
 	"github.com/containerd/errdefs":      {"scaler/internal/dockeragent/..."},
 	"github.com/fsnotify/fsnotify":       {"deploy/internal/filewatch"},

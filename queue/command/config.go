@@ -2,7 +2,7 @@ package command
 
 import (
 	"github.com/slimfaas/slimfaas/queue/internal/app"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 // envPrefix is the prefix of this program's environment variables.

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 func testEnviron(t *testing.T, extra ...string) []string {

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/program/gctuning"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 // usageFormat takes the list of subcommands.

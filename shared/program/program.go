@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/shared/httpserver"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 type config struct {

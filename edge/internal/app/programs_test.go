@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 func TestNonBrowserAgentsSettingMustNotMatchBrowsers(t *testing.T) {

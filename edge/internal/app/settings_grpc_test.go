@@ -3,7 +3,7 @@ package app
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 func TestSyncLimitsAreExplicitEvenAtTheirDefaults(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/program/settings"
 )
 
 type listenerSettings struct {
