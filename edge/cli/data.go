@@ -19,7 +19,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/program"
-	"github.com/slimfaas/slimfaas/shared/progress"
+	"github.com/slimfaas/slimfaas/shared/program/progress"
 )
 
 // dataScope is the part of the key-value store that a command's flags select: a namespace, and one of three

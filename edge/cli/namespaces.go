@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
-	"github.com/slimfaas/slimfaas/shared/progress"
+	"github.com/slimfaas/slimfaas/shared/program/progress"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 

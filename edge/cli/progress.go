@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/shared/progress"
+	"github.com/slimfaas/slimfaas/shared/program/progress"
 )
 
 // startProgress shows a progress indicator on the standard error of c, if that is a terminal. The caller must

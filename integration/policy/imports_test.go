@@ -94,7 +94,7 @@ var allowedImporters = map[string][]string{
 		"deploy/internal/manifest", "deploy/internal/detect", "deploy/internal/cli/validate", "deploy/internal/refdoc",
 		"integration/openapi/generate",
 	},
-	"golang.org/x/term":           {"edge/cli", "shared/progress"},
+	"golang.org/x/term":           {"edge/cli", "shared/program/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect", "shared/util/digest"},
 	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube"},
 	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube"},

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/operate/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	"github.com/slimfaas/slimfaas/shared/progress"
+	"github.com/slimfaas/slimfaas/shared/program/progress"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )

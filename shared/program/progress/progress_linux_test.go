@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/shared/progress"
+	"github.com/slimfaas/slimfaas/shared/program/progress"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
