@@ -21,7 +21,7 @@ import (
 
 // requestPath lists the directories, with their subdirectories, and the files that a sync request passes through.
 var requestPath = []string{
-	"shared/httpserver", "shared/util/socket", "edge/internal/proxy", "edge/internal/call", "edge/internal/replica",
+	"shared/httpserver", "shared/util/socket", "edge/internal/proxy", "edge/internal/synccall", "edge/internal/replica",
 	"edge/internal/wake", "edge/internal/limit", "edge/internal/ports", "edge/internal/route/validate",
 	"edge/internal/deadpeer", "edge/internal/app/settings.go",
 }

@@ -21,11 +21,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -137,7 +137,7 @@ func startEdge(t *testing.T, settings string) *edge {
 				o.CallerKeys = openKeys(t, callerKey)
 			}
 		},
-		ConfigureCalls: func(h *call.Handler) { h.UpgradeSlots = newSlots() },
+		ConfigureCalls: func(h *synccall.Handler) { h.UpgradeSlots = newSlots() },
 		ConfigureServer: func(o *httpserver.Options) {
 			o.AdoptsConns = true
 			next := o.Handler

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -18,7 +18,7 @@ type files struct {
 	publicCert   *tlsconf.PublicCertificate // nil if the public listener has no TLS
 	callerKeys   *apikey.Keys               // nil if callers' API keys are not configured
 	operatorKeys *apikey.Keys               // nil if operators' API keys are not configured
-	waitingPage  call.WaitingPage
+	waitingPage  synccall.WaitingPage
 }
 
 // openFiles reads the certificates, keys and pages that the settings name.
@@ -44,7 +44,7 @@ func openFiles(options *Options, log *slog.Logger) (*files, error) {
 	mountInfo, _ := os.ReadFile("/proc/self/mountinfo") // absent outside Linux, which means no container
 	warnAboutFileMounts(log, string(mountInfo),
 		options.Access.KeysFile, options.Access.OperatorKeysFile, options.Listen.TLSCertFile, options.Listen.TLSKeyFile)
-	f.waitingPage, err = call.ReadWaitingPage(options.Sync.WaitingPageFile)
+	f.waitingPage, err = synccall.ReadWaitingPage(options.Sync.WaitingPageFile)
 	if err != nil {
 		return nil, err
 	}

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // setUpPorts creates the manager of the functions' ports.
-func (a *App) setUpPorts(calls *call.Handler) {
+func (a *App) setUpPorts(calls *synccall.Handler) {
 	allowed, _ := function.ParsePortRanges(a.options.Listen.FunctionPorts) // checked by Listen.Validate
 	a.functionPorts = ports.New(ports.Options{
 		Functions:   a.functions,

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
@@ -24,6 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
@@ -76,8 +76,8 @@ func (a *App) newLoadShedder() *shed.Shedder {
 }
 
 // newSyncHandler creates the handler of sync calls.
-func (a *App) newSyncHandler() *call.Handler {
-	handler := &call.Handler{
+func (a *App) newSyncHandler() *synccall.Handler {
+	handler := &synccall.Handler{
 		Waker:        a.waker,
 		Forwarder:    a.forwarder,
 		UpgradeSlots: a.newSlots("upgraded connections", int64(a.options.Listen.MaxUpgradedConns)),
@@ -85,13 +85,13 @@ func (a *App) newSyncHandler() *call.Handler {
 		WaitingPage:  a.files.waitingPage,
 	}
 	if a.options.Sync.ShowOutput {
-		handler.Output = &call.OutputReader{Queue: a.queueClient}
+		handler.Output = &synccall.OutputReader{Queue: a.queueClient}
 	}
 	return handler
 }
 
 // registerRoutes connects each route package to the components that do its work. newWorkerServer adds /ws.
-func (a *App) registerRoutes(syncHandler *call.Handler, metricsHandler http.Handler) {
+func (a *App) registerRoutes(syncHandler *synccall.Handler, metricsHandler http.Handler) {
 	options := a.options
 	uploader := async.NewUploader(a.queueClient, a.asyncDeliverer)
 	longPollSlots := a.newSlots("requests waiting for calls", int64(options.Listen.MaxLongPolls))

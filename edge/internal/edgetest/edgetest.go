@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
@@ -26,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -41,7 +41,7 @@ type Edge struct {
 	LoadTracker     *load.Tracker
 	RequestCounters *counters.Requests
 	API             *httpapi.API
-	Calls           *call.Handler
+	Calls           *synccall.Handler
 	Server          *httpserver.Server
 	Loops           *eventloop.Loops // nil without the fast path, and on systems other than Linux
 	Stop            func()           // shuts the edge down gracefully, and waits for it
@@ -53,7 +53,7 @@ type Config struct {
 	FastPath bool
 	// ConfigureAPI, ConfigureCalls and ConfigureServer, if not nil, modify the default options.
 	ConfigureAPI    func(*httpapi.Options)
-	ConfigureCalls  func(*call.Handler)
+	ConfigureCalls  func(*synccall.Handler)
 	ConfigureServer func(*httpserver.Options)
 	// BusyThreshold is the fraction of time that an event loop may spend working before another loop is
 	// started. Zero means the default.
@@ -98,7 +98,7 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		config.ConfigureAPI(&apiOptions)
 	}
 	api := httpapi.New(apiOptions)
-	callHandler := &call.Handler{
+	callHandler := &synccall.Handler{
 		Waker:        waker,
 		Forwarder:    proxy.New(pool, log),
 		UpgradeSlots: quota.NewPool("upgraded connections", 10, quotaRule),

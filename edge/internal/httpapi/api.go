@@ -14,7 +14,7 @@
 //
 // # Where to find a handler
 //
-// A route family is a group of paths that share a handler (see package route). Package call handles sync calls. The
+// A route family is a group of paths that share a handler (see package route). Package synccall handles sync calls. The
 // other handlers are in the packages below this one, by subject, and package app passes each Register function the
 // dependencies of its routes. This package also has what handlers share: body limits, long polls and error responses.
 //

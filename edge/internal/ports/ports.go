@@ -1,8 +1,8 @@
 // Package ports listens on the ports that the scaler grants to functions (SlimFaas/Listen and Kubernetes Services).
 //
 // The listeners follow the function table. A connection to an HTTP port is handed to the public listener's server. A
-// connection to a TCP port is admitted here and then forwarded by package call. When a port is closed, its established
-// TCP connections run to their end.
+// connection to a TCP port is admitted here and then forwarded by package synccall. When a port is closed, its
+// established TCP connections run to their end.
 //
 // A function's own port needs the same access rules, limits, cold starts and draining as its other addresses, and a
 // second implementation would drift apart from the first. So a connection to an HTTP port is tagged with its function,
@@ -29,9 +29,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/access/addresswait"
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -47,7 +47,7 @@ type Options struct {
 	// Allowed are the ports that SlimFaas/Listen may use.
 	Allowed function.PortRanges
 	// Calls serves the TCP ports, and HTTPServer the HTTP ports.
-	Calls      *call.Handler
+	Calls      *synccall.Handler
 	HTTPServer *httpserver.Server
 	// OnChange is called when Report has something new.
 	OnChange func()

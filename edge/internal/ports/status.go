@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -92,7 +92,7 @@ func dropReason(err error) string {
 	switch {
 	case errors.Is(err, errNotAdmitted):
 		return "not_admitted"
-	case errors.Is(err, call.ErrNoData):
+	case errors.Is(err, synccall.ErrNoData):
 		return "no_data"
 	case errors.Is(err, quota.ErrFull), errors.Is(err, quota.ErrCallerLimit), errors.Is(err, replica.ErrTooManyPending):
 		return "limit"

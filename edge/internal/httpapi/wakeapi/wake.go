@@ -19,7 +19,7 @@ type Waker interface {
 	Wake(*replica.Function)
 }
 
-// Calls is the part of *call.Handler that serves requests with ?wait=.
+// Calls is the part of *synccall.Handler that serves requests with ?wait=.
 type Calls interface {
 	// ServeAwaitReady writes the response once a replica of info.Function is ready or the wait has expired.
 	ServeAwaitReady(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, wait time.Duration)

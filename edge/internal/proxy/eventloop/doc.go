@@ -3,7 +3,7 @@
 // here after a call that a loop could have served.
 //
 // A loop only does socket I/O. It shares all routing, access checks and header logic with the goroutine path (the
-// ordinary handler, with one goroutine per connection) through package httpapi, package call and proxy.CallCodec.
+// ordinary handler, with one goroutine per connection) through package httpapi, package synccall and proxy.CallCodec.
 // Anything unusual or blocking is handed off to a goroutine, up to the moment when the response header is relayed.
 //
 // An upload is a request that exceeds httpserver.MaxFastPathRequestBytes. It is admitted by its header, and its body is

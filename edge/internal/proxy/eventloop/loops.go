@@ -9,16 +9,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
 // Options holds the components that the loops share with the goroutine path.
 type Options struct {
 	API   *httpapi.API
-	Calls *call.Handler
+	Calls *synccall.Handler
 	Pool  *upstream.Pool // the transport that Calls uses
 	Log   *slog.Logger
 	// BusyThreshold is the fraction of working time above which a loop moves connections to another. Zero

@@ -1,4 +1,4 @@
-package call_test
+package synccall_test
 
 import (
 	"fmt"
@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -26,7 +26,7 @@ func startSleepingApp(t *testing.T, useFastPath bool, spec *function.Specificati
 	t.Cleanup(app.Close)
 	config := edgetest.Config{
 		FastPath: useFastPath,
-		ConfigureCalls: func(calls *call.Handler) {
+		ConfigureCalls: func(calls *synccall.Handler) {
 			calls.EnqueueAsync = func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 				w.WriteHeader(http.StatusAccepted)
 			}

@@ -1,4 +1,4 @@
-// Package call implements synchronous (sync) calls, in which the caller waits for the function's response. It
+// Package synccall implements synchronous (sync) calls, in which the caller waits for the function's response. It
 // picks a replica, waking the function first if necessary, and streams the request and the response through
 // package proxy. If no replica becomes ready in time, the caller gets an error, a waiting page (for
 // browsers), or has the call enqueued (Prefer: respond-async).
@@ -9,7 +9,7 @@
 // Package app registers the route, and requests arrive here already authorized.
 //
 // For 5 seconds after a cold start, the waiting page also replaces the function's 404 and 5xx responses.
-package call
+package synccall
 
 import (
 	"context"

@@ -1,13 +1,13 @@
-package call_test
+package synccall_test
 
 import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -26,7 +26,7 @@ func TestTimedOutDialIsRetriedAfterReplicaRecovered(t *testing.T) {
 	} {
 		for _, kind := range []load.Kind{load.Sync, load.NonWaking} {
 			deadline := time.Now().Add(c.timeLeft)
-			lease, ok := call.WaitForLease(e.Calls, t.Context(), app, quota.Caller{}, kind, deadline, c.backlogFull)
+			lease, ok := synccall.WaitForLease(e.Calls, t.Context(), app, quota.Caller{}, kind, deadline, c.backlogFull)
 			if ok != c.wantLease {
 				t.Errorf("%s, load kind %v: got a lease = %v, want %v", name, kind, ok, c.wantLease)
 			}

@@ -1,4 +1,4 @@
-package call_test
+package synccall_test
 
 import (
 	"fmt"
@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 )
 
 // The function proxies every request back to the edge under its own host name, as Vite does without changeOrigin.
@@ -45,7 +45,7 @@ func TestProxyLoopGets508(t *testing.T) {
 				t.Cleanup(function.Close)
 				config := edgetest.Config{
 					FastPath: useFastPath,
-					ConfigureCalls: func(calls *call.Handler) {
+					ConfigureCalls: func(calls *synccall.Handler) {
 						calls.UpgradeSlots = quota.NewPool("upgraded connections", 100, quota.Rule{Percent: 100})
 					},
 				}

@@ -1,4 +1,4 @@
-package call_test
+package synccall_test
 
 import (
 	"bufio"

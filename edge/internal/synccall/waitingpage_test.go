@@ -1,4 +1,4 @@
-package call
+package synccall
 
 import (
 	"crypto/sha256"

@@ -1,4 +1,4 @@
-package call_test
+package synccall_test
 
 import (
 	"cmp"
@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,8 +24,8 @@ func TestOnlyInternalCallersSeeOutput(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	defer crashing.Close()
-	config := edgetest.Config{ConfigureCalls: func(h *call.Handler) {
-		h.Output = &call.OutputReader{Queue: fixedLog(strings.Repeat("é", 50_000) + "\n\x1b[31mSyntaxError\x1b[0m: <b>\n")}
+	config := edgetest.Config{ConfigureCalls: func(h *synccall.Handler) {
+		h.Output = &synccall.OutputReader{Queue: fixedLog(strings.Repeat("é", 50_000) + "\n\x1b[31mSyntaxError\x1b[0m: <b>\n")}
 	}}
 	for status, replicas := range map[int][]string{503: nil, 502: {crashing.Listener.Addr().String()}} {
 		for peer, want := range map[string]bool{"127.0.0.4:1": true, "127.0.0.5:1": false} {
@@ -54,8 +54,8 @@ func startWithOutput(t *testing.T, annotations map[string]string) *edgetest.Edge
 			o.InternalPort = func() int { return 30031 }
 			o.HasDashboard = true
 		},
-		ConfigureCalls: func(h *call.Handler) {
-			h.Output = &call.OutputReader{Queue: fixedLog("SyntaxError")}
+		ConfigureCalls: func(h *synccall.Handler) {
+			h.Output = &synccall.OutputReader{Queue: fixedLog("SyntaxError")}
 		},
 	})
 	spec, problems := function.Parse("app", annotations)
