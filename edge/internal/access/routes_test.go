@@ -22,10 +22,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
@@ -41,7 +41,7 @@ var quotaRule = quota.Rule{Percent: 100, Log: discardLog}
 
 func newSlots() *quota.Pool { return quota.NewPool("slots", 1000, quotaRule) }
 
-func newBudget() *message.Budget { return message.NewBudget(1000, 1<<30, quotaRule) }
+func newBudget() *storedrequest.Budget { return storedrequest.NewBudget(1000, 1<<30, quotaRule) }
 
 func (e *edge) registerRoutes(isOpen bool) {
 	for family := route.Function; family < route.Home; family++ {
@@ -126,7 +126,7 @@ func (e *edge) storedCall(id []byte) *wire.Call {
 	name, path, _ := strings.Cut(storedCalls[id[15]], "/")
 	call := &wire.Call{Function: name, FinishedUnixMs: 1}
 	if f, ok := e.Functions.Get(name); ok {
-		call.Attributes = []byte(message.EncodeAttributes(f.Spec(), "/"+path))
+		call.Attributes = []byte(storedrequest.EncodeAttributes(f.Spec(), "/"+path))
 	}
 	if callid.ID(id).IsStreamDelivery() {
 		call.Stream = "private"
@@ -158,10 +158,10 @@ func (q fakeQueue) ForwardDataRequest(_ context.Context, r *wire.DataRequest) (*
 }
 
 func (q fakeQueue) Enqueue(
-	_ context.Context, _ string, _ *wire.StoredRequest, o message.CallOptions,
-) (message.Receipt, error) {
+	_ context.Context, _ string, _ *wire.StoredRequest, o storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
 	q.admittedAs = kindNames[o.CallerKind]
-	return message.Receipt{ID: anyID}, nil
+	return storedrequest.Receipt{ID: anyID}, nil
 }
 
 func (q fakeQueue) Do(context.Context, *wire.Op) (*wire.OpResult, error) {
@@ -205,7 +205,7 @@ func (q fakeQueue) Publish(_ context.Context, m *wire.PublishMessage) (*wire.OpR
 	}
 	stored.Headers = append(stored.Headers, &wire.Header{Name: wire.HeaderStreamName, Values: []string{m.GetStream()}})
 	q.admittedAs = m.GetCaller().GetNamespace()
-	if shop, _ := q.Functions.Get("shop"); !message.PrepareStreamMessage(stored, shop.Record(), shop.Spec()) {
+	if shop, _ := q.Functions.Get("shop"); !storedrequest.PrepareStreamMessage(stored, shop.Record(), shop.Spec()) {
 		q.admittedAs = "dead"
 	}
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil

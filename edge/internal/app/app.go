@@ -20,7 +20,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
@@ -29,6 +28,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
@@ -79,9 +79,9 @@ type App struct {
 	functionPorts *ports.Manager
 	projects      *projects.Set
 	api           *httpapi.API
-	eventLoops    *eventloop.Loops // nil if the event loop is disabled or unsupported
-	loadShedder   *shed.Shedder    // nil if load shedding is off
-	uploadBudget  *message.Budget  // limits the async calls with a streamed body
+	eventLoops    *eventloop.Loops      // nil if the event loop is disabled or unsupported
+	loadShedder   *shed.Shedder         // nil if load shedding is off
+	uploadBudget  *storedrequest.Budget // limits the async calls with a streamed body
 	reservedHosts *reservedhosts.List
 	proxyResolver *trustedproxy.Resolver
 	proxyWarner   proxyOverlapWarner

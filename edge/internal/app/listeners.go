@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
@@ -34,7 +34,7 @@ func (s *servers) all() []*httpserver.Server {
 func (a *App) buildServers() {
 	// Uploads are limited only in number. They are streamed, so they reserve no bytes, and the byte limit is
 	// 0.
-	a.uploadBudget = message.NewBudget(a.options.Async.MaxUploads, 0, a.callerQuotaRule())
+	a.uploadBudget = storedrequest.NewBudget(a.options.Async.MaxUploads, 0, a.callerQuotaRule())
 	registry := telemetry.NewRegistry("edge")
 	metricsHandler := telemetry.Handler(registry, a.log)
 	syncHandler := a.newSyncHandler()

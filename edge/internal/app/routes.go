@@ -20,9 +20,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
@@ -209,8 +209,8 @@ func (a *App) newHome() *statusapi.Home {
 
 // newSubmissionBudget returns a budget for the number and memory of requests in progress. Each subject has its own, so
 // that it cannot shut out the others.
-func (a *App) newSubmissionBudget() *message.Budget {
-	return message.NewBudget(a.options.Async.MaxSubmissions, a.options.Async.MaxSubmissionBytes, a.callerQuotaRule())
+func (a *App) newSubmissionBudget() *storedrequest.Budget {
+	return storedrequest.NewBudget(a.options.Async.MaxSubmissions, a.options.Async.MaxSubmissionBytes, a.callerQuotaRule())
 }
 
 // newSlots returns a pool of which each caller may use a share.

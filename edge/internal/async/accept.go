@@ -17,7 +17,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -82,11 +82,11 @@ type Enqueuer struct {
 // AcceptTimeout. Any error after the ID was generated is a *EnqueueError. If the idempotency key was already
 // used for the same request, Enqueue stores nothing and returns the ID of the first call.
 func (a Enqueuer) Enqueue(
-	ctx context.Context, function string, request *wire.StoredRequest, opts message.CallOptions,
-) (message.Receipt, error) {
+	ctx context.Context, function string, request *wire.StoredRequest, opts storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
 	id := callid.New()
-	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
-		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (storedrequest.Receipt, error) {
+		return storedrequest.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	payload, err := proto.Marshal(request)
 	if err != nil {
@@ -98,7 +98,7 @@ func (a Enqueuer) Enqueue(
 	}
 	accept := newAcceptOp(id, function, payload, opts)
 	if opts.IdempotencyKey != "" {
-		hash := message.Fingerprint(request)
+		hash := storedrequest.Fingerprint(request)
 		accept.IdempotencyKey = opts.IdempotencyKey
 		accept.RequestHash = hash[:]
 		accept.Caller = opts.Caller[:]
@@ -106,7 +106,7 @@ func (a Enqueuer) Enqueue(
 	return a.submitAcceptOp(ctx, id, accept, opts.OrderingKey)
 }
 
-func newAcceptOp(id callid.ID, function string, payload []byte, opts message.CallOptions) *wire.Accept {
+func newAcceptOp(id callid.ID, function string, payload []byte, opts storedrequest.CallOptions) *wire.Accept {
 	return &wire.Accept{
 		Id:           id[:],
 		Function:     function,
@@ -125,9 +125,9 @@ func newAcceptOp(id callid.ID, function string, payload []byte, opts message.Cal
 // submitAcceptOp submits accept to the queue, and converts the outcome to a receipt or a *EnqueueError.
 func (a Enqueuer) submitAcceptOp(
 	ctx context.Context, id callid.ID, accept *wire.Accept, orderingKey uint64,
-) (message.Receipt, error) {
-	refuse := func(code wire.Code, outcomeUnknown bool, err error) (message.Receipt, error) {
-		return message.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+) (storedrequest.Receipt, error) {
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (storedrequest.Receipt, error) {
+		return storedrequest.Receipt{}, &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	// Only a call that is not delayed, and whose body was not uploaded in parts, can start at once.
 	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
@@ -168,12 +168,12 @@ func (a Enqueuer) submitAcceptOp(
 	case wire.Code_CODE_OK:
 		// After a repeated idempotency key, the result carries the ID of the original call.
 		if originalID := result.GetId(); len(originalID) == len(id) && callid.ID(originalID) != id {
-			return message.Receipt{ID: callid.ID(originalID).String(), IsDuplicate: true}, nil
+			return storedrequest.Receipt{ID: callid.ID(originalID).String(), IsDuplicate: true}, nil
 		}
-		return message.Receipt{ID: id.String()}, nil
+		return storedrequest.Receipt{ID: id.String()}, nil
 	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,
 		wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_STALE:
-		return message.Receipt{}, &EnqueueError{
+		return storedrequest.Receipt{}, &EnqueueError{
 			id:     id,
 			code:   code,
 			reason: result.GetReason(),

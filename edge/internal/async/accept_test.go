@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -40,7 +40,7 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 				Body:    make([]byte, size),
 				Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}},
 			}
-			receipt, err := Enqueuer{Queue: q.newClient()}.Enqueue(t.Context(), "f", request, message.CallOptions{})
+			receipt, err := Enqueuer{Queue: q.newClient()}.Enqueue(t.Context(), "f", request, storedrequest.CallOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -69,7 +69,7 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil
 	})}
-	receipt, err := a.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{
+	receipt, err := a.Enqueue(t.Context(), "f", postRequest("/"), storedrequest.CallOptions{
 		Delay:          time.Nanosecond,
 		MaxAge:         time.Hour,
 		ResultTTL:      90 * time.Second,
@@ -90,7 +90,7 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 	if want := "k"; got.GetIdempotencyKey() != want {
 		t.Errorf("IdempotencyKey = %q, want %q", got.GetIdempotencyKey(), want)
 	}
-	hash := message.Fingerprint(postRequest("/"))
+	hash := storedrequest.Fingerprint(postRequest("/"))
 	if !bytes.Equal(got.GetRequestHash(), hash[:]) {
 		t.Errorf("hash %x, want %x", got.GetRequestHash(), hash)
 	}
@@ -125,7 +125,7 @@ func TestAcceptMapsFailuresToEnqueueError(t *testing.T) {
 		"client: unknown":     {failWith(fmt.Errorf("x: %w", queueclient.ErrOutcomeUnknown)), wire.Code_CODE_UNKNOWN, true},
 		"client: other error": {failWith(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
-		_, err := Enqueuer{Queue: c.submit}.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{})
+		_, err := Enqueuer{Queue: c.submit}.Enqueue(t.Context(), "f", postRequest("/"), storedrequest.CallOptions{})
 		var refused *EnqueueError
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: Enqueue() = %v, want an *EnqueueError", name, err)
@@ -137,7 +137,7 @@ func TestAcceptMapsFailuresToEnqueueError(t *testing.T) {
 		}
 	}
 	_, err := Enqueuer{Queue: respondWith(wire.Code_CODE_OK)}.Enqueue(t.Context(), "f",
-		&wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
+		&wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, storedrequest.CallOptions{})
 	var refused *EnqueueError
 	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.OutcomeUnknown() {
 		t.Errorf("over the limit: %v", err)

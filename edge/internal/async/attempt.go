@@ -6,7 +6,7 @@ import (
 	"hash/fnv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -38,10 +38,10 @@ type attempt struct {
 	deadline time.Time
 	// cancel aborts the attempt. It is nil until the attempt starts.
 	cancel         context.CancelFunc
-	cohort         *cohort              // nil until the attempt starts
-	resultSentAt   time.Time            // when result was last sent
-	result         *wire.TryResult      // set once, and resent on each new stream until acknowledged
-	responseMemory *message.Reservation // memory for the response stored in result; may be nil
+	cohort         *cohort                    // nil until the attempt starts
+	resultSentAt   time.Time                  // when result was last sent
+	result         *wire.TryResult            // set once, and resent on each new stream until acknowledged
+	responseMemory *storedrequest.Reservation // memory for the response stored in result; may be nil
 }
 
 // isPayloadIncomplete reports whether frames of the payload are still missing.

@@ -12,9 +12,9 @@ import (
 	"uuid"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
@@ -79,8 +79,8 @@ type Options struct {
 type Deliverer struct {
 	opts              Options
 	incarnation       string
-	transport         message.Transport
-	responseBudget    *message.Budget // memory for function responses, until the queue has stored them
+	transport         storedrequest.Transport
+	responseBudget    *storedrequest.Budget // memory for function responses, until the queue has stored them
 	attemptGoroutines sync.WaitGroup
 	sessionExpiry     sessionExpiry
 
@@ -123,8 +123,8 @@ func New(opts Options) *Deliverer {
 		// The suffix tells the queue that this edge can deliver calls to workers.
 		opts:                  opts,
 		incarnation:           uuid.New().String() + wire.WorkerSupportSuffix,
-		transport:             message.Transport{Upstream: opts.Transport},
-		responseBudget:        message.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
+		transport:             storedrequest.Transport{Upstream: opts.Transport},
+		responseBudget:        storedrequest.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
 		sessionOpened:         make(chan struct{}),
 		heldAttempts:          map[attemptKey]*attempt{},
 		expectedFirstAttempts: map[callid.ID]struct{}{},

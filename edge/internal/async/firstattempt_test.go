@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,7 +56,7 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 			request := postRequest("/x")
 			request.Body = make([]byte, bodySize)
 			call, err := Enqueuer{Queue: queue.newClient(), Deliverer: edge.Deliverer}.Enqueue(t.Context(), "f", request,
-				message.CallOptions{})
+				storedrequest.CallOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -132,7 +132,7 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 			return nil
 		})
 		edge := startEdge(t, queue, func(o *Options) { o.MaxAttempts = 1 })
-		acceptAndGetOfferedSession := func(o message.CallOptions) uint64 {
+		acceptAndGetOfferedSession := func(o storedrequest.CallOptions) uint64 {
 			t.Helper()
 			if _, err := (Enqueuer{Queue: queue.newClient(), Deliverer: edge.Deliverer}).Enqueue(t.Context(), "f",
 				postRequest("/"),
@@ -141,21 +141,21 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 			}
 			return mustReceive(t, "accept", accepts).GetRunSession()
 		}
-		if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 0 {
+		if got := acceptAndGetOfferedSession(storedrequest.CallOptions{}); got != 0 {
 			t.Errorf("without a stream: session %d", got)
 		}
 		stream := queue.nextStream().sendWelcome(5)
 		stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-		if got := acceptAndGetOfferedSession(message.CallOptions{Delay: 1e9}); got != 0 {
+		if got := acceptAndGetOfferedSession(storedrequest.CallOptions{Delay: 1e9}); got != 0 {
 			t.Errorf("a delayed call: session %d", got)
 		}
 		unblock := make(chan struct{})
 		defer close(unblock)
 		edge.startReplica(func(http.ResponseWriter, *http.Request) { <-unblock })
-		if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 5 {
+		if got := acceptAndGetOfferedSession(storedrequest.CallOptions{}); got != 5 {
 			t.Errorf("session %d, want 5", got)
 		}
-		if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 0 {
+		if got := acceptAndGetOfferedSession(storedrequest.CallOptions{}); got != 0 {
 			t.Errorf("edge at capacity: session %d", got)
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -120,7 +120,7 @@ func (d *Deliverer) startAttemptLocked(a *attempt) {
 	d.attemptGoroutines.Go(func() {
 		defer cancel()
 		growStack()
-		var responseMemory *message.Reservation
+		var responseMemory *storedrequest.Reservation
 		if a.grant.GetKeepResult() { // the caller wants to fetch the function's response later
 			responseMemory, _ = d.responseBudget.Reserve(quota.Caller{}) // cannot fail: the budget limits only bytes
 		}

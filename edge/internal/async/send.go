@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -48,7 +48,7 @@ func prepareRequest(request *wire.StoredRequest, f *replica.Function) (refusal s
 		return "the call is for the project " + request.GetProject() + ", but its function's name now belongs to " +
 			f.Record().GetProject()
 	}
-	if !message.PrepareStreamMessage(request, f.Record(), f.Spec()) {
+	if !storedrequest.PrepareStreamMessage(request, f.Record(), f.Spec()) {
 		return "an external caller published the message, and the function is no longer public for it"
 	}
 	return ""
@@ -57,7 +57,7 @@ func prepareRequest(request *wire.StoredRequest, f *replica.Function) (refusal s
 // runAttempt sends the call to its replica and returns the result. If responseMemory is not nil, the result
 // includes the function's response, whose size is added to that reservation.
 func (d *Deliverer) runAttempt(
-	ctx context.Context, a *attempt, payload []byte, responseMemory *message.Reservation,
+	ctx context.Context, a *attempt, payload []byte, responseMemory *storedrequest.Reservation,
 ) *wire.TryResult {
 	grant := a.grant
 	lease, ok := d.leaseReplica(ctx, grant.GetFunction(), grant.GetReplica())
@@ -88,11 +88,11 @@ func (d *Deliverer) runAttempt(
 	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extraHeaders := http.Header{
-		message.HeaderCallID: {a.id.ElementID()},
-		message.HeaderLastTry: {strconv.FormatBool(grant.GetMaxTries() > 0 &&
+		storedrequest.HeaderCallID: {a.id.ElementID()},
+		storedrequest.HeaderLastTry: {strconv.FormatBool(grant.GetMaxTries() > 0 &&
 			grant.GetTryNumber() >= grant.GetMaxTries())},
-		message.HeaderTryNumber:  {strconv.FormatUint(uint64(attemptIndex), 10)},
-		message.HeaderAcceptedAt: {strconv.FormatInt(a.id.Time().UnixMilli(), 10)},
+		storedrequest.HeaderTryNumber:  {strconv.FormatUint(uint64(attemptIndex), 10)},
+		storedrequest.HeaderAcceptedAt: {strconv.FormatInt(a.id.Time().UnixMilli(), 10)},
 	}
 	traceHeaders, span := d.opts.Tracer.StartAttempt(ctx, &request, grant.GetFunction(), grant.GetReplica(),
 		a.id.String(), attemptIndex)
@@ -143,26 +143,26 @@ func countAttempt(
 // sendRequest sends the request to the leased replica and converts the outcome to a result.
 func (d *Deliverer) sendRequest(
 	ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extraHeaders http.Header,
-	responseMemory *message.Reservation,
+	responseMemory *storedrequest.Reservation,
 ) *wire.TryResult {
 	grant := a.grant
-	if err := message.UseStoredPort(lease, request); err != nil {
+	if err := storedrequest.UseStoredPort(lease, request); err != nil {
 		return noResponseResult(a, err.Error())
 	}
 	body := d.newStoredBody(grant)
-	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extraHeaders,
+	resp, err := d.transport.SendCall(ctx, storedrequest.TargetOf(lease), request, body.upstreamBody(), extraHeaders,
 		responseMemory)
 	if err != nil {
 		if reason, ok := d.explainBodyFailure(ctx, a, body); ok {
 			return noResponseResult(a, reason)
 		}
-		if message.IsDialError(err) {
+		if storedrequest.IsDialError(err) {
 			lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		}
 		if errors.Is(err, staleaddr.ErrReassigned) {
 			return notAttemptedResult(a, "the replica has lost its address")
 		}
-		if message.IsDialError(err) && lease.Function.HasWorkers() {
+		if storedrequest.IsDialError(err) && lease.Function.HasWorkers() {
 			return notAttemptedResult(a, "the worker has disconnected or is unreachable")
 		}
 		if dialErr, ok := errors.AsType[*upstream.DialError](err); ok && dialErr.Timeout() && !lease.Usable() {
@@ -171,7 +171,7 @@ func (d *Deliverer) sendRequest(
 		}
 		result := noResponseResult(a, explainNoResponse(ctx, lease, err, attemptTimeout(grant)))
 		// An unsent call keeps its place, so one for a further port that stays closed would hold up all others.
-		result.Unsent = message.IsDialError(err) && (!lease.UsesSecondaryPort() || lease.Function.MayBeRestarting())
+		result.Unsent = storedrequest.IsDialError(err) && (!lease.UsesSecondaryPort() || lease.Function.MayBeRestarting())
 		return result
 	}
 	lease.MarkResponded()
@@ -204,7 +204,7 @@ func explainNoResponse(ctx context.Context, lease *replica.Lease, err error, tim
 	if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
 		return notice
 	}
-	return message.DescribeError(err, timeout, "DefaultAsync")
+	return storedrequest.DescribeError(err, timeout, "DefaultAsync")
 }
 
 // leaseReplica reserves (leases) the named replica for an attempt, and reports whether it succeeded. If this

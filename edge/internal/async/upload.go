@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -69,19 +69,19 @@ type Body interface {
 // Enqueue is like Enqueuer.Enqueue, but reads the request body from body. If reading fails, it returns that
 // error and no call is stored.
 func (u *Uploader) Enqueue(
-	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts message.CallOptions,
-) (message.Receipt, error) {
+	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
 	id := callid.New()
 	payload, err := proto.Marshal(request)
 	switch {
 	case err != nil:
-		return message.Receipt{}, &EnqueueError{
+		return storedrequest.Receipt{}, &EnqueueError{
 			id:   id,
 			code: wire.Code_CODE_INVALID,
 			err:  fmt.Errorf("encoding the request: %w", err),
 		}
 	case len(payload) > wire.MaxFrame:
-		return message.Receipt{}, &EnqueueError{
+		return storedrequest.Receipt{}, &EnqueueError{
 			id:   id,
 			code: wire.Code_CODE_TOO_LARGE,
 			err:  fmt.Errorf("the request without its body is %d bytes, over the limit of %d", len(payload), wire.MaxFrame),
@@ -89,7 +89,7 @@ func (u *Uploader) Enqueue(
 	}
 	session, err := u.awaitSession(ctx)
 	if err != nil {
-		return message.Receipt{}, &EnqueueError{
+		return storedrequest.Receipt{}, &EnqueueError{
 			id:   id,
 			code: wire.Code_CODE_UNAVAILABLE,
 			err:  fmt.Errorf("this edge has no session with the queue yet: %w", err),
@@ -101,12 +101,12 @@ func (u *Uploader) Enqueue(
 	}
 	if err := up.sendParts(ctx, body); err != nil {
 		up.abortUpload(ctx)
-		return message.Receipt{}, err
+		return storedrequest.Receipt{}, err
 	}
 	accept := newAcceptOp(id, function, payload, opts)
 	accept.Parts, accept.BodySize, accept.BodySum = up.partCount, up.bytesRead, up.checksum.Sum32()
 	if opts.IdempotencyKey != "" {
-		hash := message.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
+		hash := storedrequest.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
 		accept.IdempotencyKey = opts.IdempotencyKey
 		accept.RequestHash = hash[:]
 		accept.Caller = opts.Caller[:]

@@ -17,7 +17,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -92,12 +92,12 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
 		receipt, err := NewUploader(queue, sessionFunc(fixedSession)).Enqueue(t.Context(), "f", request,
-			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", ResultTTL: time.Hour})
+			testBody{iotest.HalfReader(bytes.NewReader(sent))}, storedrequest.CallOptions{IdempotencyKey: "k", ResultTTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id, _ := callid.Parse(receipt.ID)
-		wantFingerprint := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
+		wantFingerprint := storedrequest.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
 		a := queue.accept
 		if !bytes.Equal(queue.stored, sent) || a.GetParts() != queue.nextPart || a.GetBodySize() != uint64(size) ||
 			a.GetBodySum() != crc32.Checksum(sent, crc32cTable) ||
@@ -136,7 +136,7 @@ func TestOutOfOrderPartIsResent(t *testing.T) {
 		}
 		sent := patternBytes(4 * wire.PartSize)
 		if _, err := NewUploader(queue, sessionFunc(fixedSession)).Enqueue(t.Context(), "f", postRequest("/"),
-			testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(queue.stored, sent) {
+			testBody{bytes.NewReader(sent)}, storedrequest.CallOptions{}); err != nil || !bytes.Equal(queue.stored, sent) {
 			t.Errorf("%d bytes of %d: %v", len(queue.stored), len(sent), err)
 		}
 	}
@@ -167,7 +167,7 @@ func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 	for range 5 {
 		uploads.Go(func() {
 			if _, err := u.Enqueue(t.Context(), "f", postRequest("/"),
-				testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
+				testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, storedrequest.CallOptions{}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -216,7 +216,7 @@ func TestFailedUploadIsAborted(t *testing.T) {
 		} {
 			queue := &fakeUploadQueue{intercept: c.intercept}
 			_, err := NewUploader(queue, sessionFunc(c.session)).Enqueue(t.Context(), "f", postRequest("/"), testBody{c.body},
-				message.CallOptions{})
+				storedrequest.CallOptions{})
 			var refused *EnqueueError
 			switch isRefused := errors.As(err, &refused); {
 			case c.code == 0:
@@ -249,7 +249,7 @@ func TestUploadIsAbortedWhenCallerDisconnects(t *testing.T) {
 		_ = bodyWriter.CloseWithError(context.Canceled)
 	}()
 	_, err := NewUploader(queue, sessionFunc(fixedSession)).Enqueue(ctx, "f", postRequest("/"), testBody{bodyReader},
-		message.CallOptions{})
+		storedrequest.CallOptions{})
 	if err == nil {
 		t.Error("Enqueue() succeeded after the caller disconnected, want an error")
 	}
@@ -277,7 +277,7 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 			return nil, nil
 		}}
 		_, err := NewUploader(queue, sessionFunc(fixedSession)).Enqueue(t.Context(), "f", postRequest("/"),
-			testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
+			testBody{bytes.NewReader(patternBytes(10))}, storedrequest.CallOptions{})
 		var refused *EnqueueError
 		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.wantOutcomeUnknown {
 			t.Errorf("Enqueue() after %v, %v = %v, want an *EnqueueError with OutcomeUnknown() %t",
@@ -378,7 +378,7 @@ func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	queue := &fakeUploadQueue{}
 	u := NewUploader(queue, sessionFunc(fixedSession))
 	if _, err := u.Enqueue(t.Context(), "f", &wire.StoredRequest{}, newTruncatedBody(),
-		message.CallOptions{}); err == nil {
+		storedrequest.CallOptions{}); err == nil {
 		t.Errorf("the call was accepted: %v", queue.accept)
 	}
 	_, err := u.UploadFile(t.Context(), newTruncatedBody(), false, func(uploaded *wire.DataUpload) {

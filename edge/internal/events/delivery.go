@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -133,7 +133,7 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 	if !d.stripCredentials {
 		return d.request
 	}
-	return message.WithoutCredentials(d.request)
+	return storedrequest.WithoutCredentials(d.request)
 }
 
 // runAttempt calls the replica once and reports whether the call may be retried. As in SlimFaas for .NET, a
@@ -156,11 +156,11 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	defer cancel()
 	d.result.Tries++
 	startedAt := time.Now()
-	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(),
+	resp, err := d.publisher.transport.SendEvent(ctx, storedrequest.TargetOf(lease), d.outgoingRequest(),
 		d.workerHeaders(lease.Replica))
 	// The worker connected without credentials and the event is private, so the event was not passed on.
-	if lease.IsWorker() && resp.Status == message.StatusEventWithheld {
-		d.result.Status = message.StatusEventWithheld
+	if lease.IsWorker() && resp.Status == storedrequest.StatusEventWithheld {
+		d.result.Status = storedrequest.StatusEventWithheld
 		d.result.Error = ""
 		return false
 	}
@@ -173,7 +173,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	if err == nil {
 		lease.MarkResponded()
 		d.recordResponse(&resp)
-		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
+		if lease.IsWorker() && resp.Status == storedrequest.StatusEventBacklogFull {
 			d.result.Error = "the worker is not responding to pings, and its event backlog is full"
 		}
 		return slices.Contains(d.retryPolicy.retryableStatuses, uint32(resp.Status))
@@ -183,11 +183,11 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 
 // recordFailure records why there was no response, and reports whether the call may be retried.
 func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
-	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retryPolicy.attemptTimeout, "DefaultPublish")
+	d.result.Status, d.result.Error = 0, storedrequest.DescribeError(err, d.retryPolicy.attemptTimeout, "DefaultPublish")
 	if notice := lease.StopNotice(ctx); notice != "" && ctx.Err() == nil {
 		d.result.Error = notice
 	}
-	if message.IsDialError(err) {
+	if storedrequest.IsDialError(err) {
 		lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		return true
 	}
@@ -198,7 +198,7 @@ func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err 
 }
 
 // recordResponse records the status of the function's response, and an error unless it counts as success.
-func (d *delivery) recordResponse(resp *message.Response) {
+func (d *delivery) recordResponse(resp *storedrequest.Response) {
 	d.result.Status, d.result.Error = uint32(resp.Status), ""
 	switch {
 	case d.fn.Spec().Configuration.DefaultPublish.IsSuccess(resp.Status):

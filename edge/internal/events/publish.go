@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -46,7 +46,7 @@ type Options struct {
 // Publisher delivers events. It is safe for concurrent use, and must be closed.
 type Publisher struct {
 	opts             Options
-	transport        message.Transport
+	transport        storedrequest.Transport
 	runningEvents    sync.WaitGroup
 	delegationCounts struct{ completed, declined, timedOut atomic.Uint64 }
 	skippedCount     atomic.Uint64
@@ -77,7 +77,7 @@ func (p *Publisher) EventCounts() (delivered, failed, noRecipients uint64) {
 func NewPublisher(opts Options) *Publisher {
 	return &Publisher{
 		opts:                opts,
-		transport:           message.Transport{Upstream: opts.Transport},
+		transport:           storedrequest.Transport{Upstream: opts.Transport},
 		cancelByEventNumber: map[uint64]context.CancelFunc{},
 		offers:              map[string]shareOffer{},
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -31,9 +31,9 @@ func (d *delivery) workerHeaders(target *replica.Replica) http.Header {
 	if !target.IsWorker() {
 		return nil
 	}
-	headers := http.Header{message.HeaderEvent: {url.QueryEscape(d.eventName)}}
+	headers := http.Header{storedrequest.HeaderEvent: {url.QueryEscape(d.eventName)}}
 	if d.isPublicEvent {
-		headers.Set(message.HeaderEventPublic, "true")
+		headers.Set(storedrequest.HeaderEventPublic, "true")
 	}
 	return headers
 }
@@ -51,7 +51,7 @@ func isPublicToAllSubscribers(event string, subscribers []*replica.Function) boo
 // isWithheld reports whether r is the result of a private event for an external worker. Such a worker does
 // not count as a subscriber, so the report omits it.
 func (p *Publisher) isWithheld(r *wire.EventResult) bool {
-	if r.GetStatus() != message.StatusEventWithheld {
+	if r.GetStatus() != storedrequest.StatusEventWithheld {
 		return false
 	}
 	f, ok := p.opts.Functions.Get(r.GetFunction())

@@ -36,13 +36,13 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
@@ -133,7 +133,7 @@ type API struct {
 	// handlers is indexed by route.Family, of which route.Home is the last.
 	handlers             [route.Home + 1]Handler
 	prechecks            [route.Home + 1]Precheck
-	bodyLimits           map[route.Family]message.Limit // for families with their own body limit
+	bodyLimits           map[route.Family]storedrequest.Limit // for families with their own body limit
 	startedAt            time.Time
 	functionTableWaiters atomic.Int64 // number of requests blocked in awaitFunctionTable
 	addressWaiter        addresswait.Waiter
@@ -143,7 +143,7 @@ type API struct {
 
 // New returns an API without routes, apart from those that respond with 501.
 func New(options Options) *API {
-	a := &API{Options: options, bodyLimits: map[route.Family]message.Limit{}, startedAt: time.Now()}
+	a := &API{Options: options, bodyLimits: map[route.Family]storedrequest.Limit{}, startedAt: time.Now()}
 	a.proxyWarner.log = options.Logger
 	a.Handle(route.NotBuilt, serveNotImplemented)
 	return a
@@ -156,7 +156,9 @@ func (a *API) Handle(family route.Family, h Handler) { a.handlers[family] = h }
 func (a *API) Serves(family route.Family) bool { return a.handlers[family] != nil }
 
 // SetBodyLimit gives a family a body limit of its own.
-func (a *API) SetBodyLimit(family route.Family, limit message.Limit) { a.bodyLimits[family] = limit }
+func (a *API) SetBodyLimit(family route.Family, limit storedrequest.Limit) {
+	a.bodyLimits[family] = limit
+}
 
 // SetPrecheck sets the precheck of a family.
 func (a *API) SetPrecheck(family route.Family, p Precheck) { a.prechecks[family] = p }

@@ -21,9 +21,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -425,9 +425,9 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 type acceptingEnqueuer struct{}
 
 func (acceptingEnqueuer) Enqueue(
-	context.Context, string, *wire.StoredRequest, message.CallOptions,
-) (message.Receipt, error) {
-	return message.Receipt{ID: "id"}, nil
+	context.Context, string, *wire.StoredRequest, storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
+	return storedrequest.Receipt{ID: "id"}, nil
 }
 
 // SlimFaas/AsyncPaths turns a request into an async call, but only if it uses the function's own host name.
@@ -437,7 +437,7 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 	fx.AddWebhookFunction()
 	asyncapi.Register(fx.API, asyncapi.Routes{
 		Enqueuer:         acceptingEnqueuer{},
-		SubmissionBudget: message.NewBudget(10, 1<<20, quota.Rule{Percent: 100}),
+		SubmissionBudget: storedrequest.NewBudget(10, 1<<20, quota.Rule{Percent: 100}),
 		MaxBodyBytes:     1 << 20,
 	})
 	const called, enqueued = "called", ""

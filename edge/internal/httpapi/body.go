@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
@@ -22,7 +22,7 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	if info.Function != nil {
 		functionMaxBytes = info.Function.Spec().MaxBodySize
 	}
-	info.BodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBodyBytes)
+	info.BodyLimit = storedrequest.SyncLimit(functionMaxBytes, a.MaxBodyBytes)
 	if familyLimit, ok := a.bodyLimits[info.Family]; ok && familyLimit.Bytes < info.BodyLimit.Bytes {
 		info.BodyLimit = familyLimit
 	}
@@ -36,7 +36,7 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	}
 	isDefaultLimit := functionMaxBytes <= 0 && !a.MaxBodyBytesIsExplicit
 	if isDefaultLimit && info.writer.isGRPC {
-		body := &message.LiftableBody{ReadCloser: r.Body, MaxBytes: maxBytes}
+		body := &storedrequest.LiftableBody{ReadCloser: r.Body, MaxBytes: maxBytes}
 		r.Body = body
 		info.LiftBodyLimit = body.Lift
 		return true
@@ -52,9 +52,9 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 // ReadBody reads the request body up to limit, and charges its size to reservation, the request's part of the
 // edge's memory budget. On failure it writes the error response and returns false.
 func ReadBody(
-	w http.ResponseWriter, r *http.Request, limit message.Limit, reservation *message.Reservation,
+	w http.ResponseWriter, r *http.Request, limit storedrequest.Limit, reservation *storedrequest.Reservation,
 ) ([]byte, bool) {
-	body, err := message.ReadBody(w, r, limit.Bytes, reservation)
+	body, err := storedrequest.ReadBody(w, r, limit.Bytes, reservation)
 	if err != nil {
 		RefuseBody(w, r, err, limit)
 		return nil, false
@@ -63,13 +63,13 @@ func ReadBody(
 }
 
 // RefuseBody writes the response for an error from reading a request body, or from reserving memory for it.
-func RefuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
+func RefuseBody(w http.ResponseWriter, r *http.Request, err error, limit storedrequest.Limit) {
 	switch {
-	case errors.Is(err, message.ErrTooLarge):
+	case errors.Is(err, storedrequest.ErrTooLarge):
 		problem.Write(w, limit.TooLargeProblem())
-	case errors.Is(err, message.ErrBudgetExhausted):
+	case errors.Is(err, storedrequest.ErrBudgetExhausted):
 		refuseOverBudget(w)
-	case errors.Is(err, message.ErrCallerQuota):
+	case errors.Is(err, storedrequest.ErrCallerQuota):
 		RefuseOverQuota(w, "buffered requests")
 	case errors.Is(err, os.ErrDeadlineExceeded): // checked first, because net/http then cancels the context too
 		Refuse(w, validate.Refusal{
@@ -109,8 +109,8 @@ func InlineBodyLimit(limits validate.Limits) int64 {
 
 // WorkerBodyLimit returns the body limit for r, given that the whole request must fit into a WebSocket
 // message of maxMessageBytes.
-func WorkerBodyLimit(maxMessageBytes int64, r *http.Request) message.Limit {
-	return message.Limit{
+func WorkerBodyLimit(maxMessageBytes int64, r *http.Request) storedrequest.Limit {
+	return storedrequest.Limit{
 		Bytes: protocol.MaxBodySize(maxMessageBytes, r.Host, r.RequestURI, r.Header),
 		Setting: fmt.Sprintf("the worker's message limit is %d bytes; if its client supports more, add ?maxMessage=BYTES "+
 			"to the worker's URL", maxMessageBytes),

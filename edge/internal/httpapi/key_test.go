@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -102,7 +102,7 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 	keys := apitest.LoadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
 	fx := apitest.NewAsyncFixture(t)
 	fx.API.CallerKeys = keys
-	send := func(peer string, headers ...string) message.CallOptions {
+	send := func(peer string, headers ...string) storedrequest.CallOptions {
 		t.Helper()
 		if w := apitest.DoRequest(fx.API.PublicHandler(), peer, "POST", "/async-function/fibonacci/x",
 			headers...); w.Code != 202 {
@@ -129,7 +129,7 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 			t.Errorf("from %s with %q: %v, want %v", c.peer, c.header, got, c.want)
 		}
 	}
-	checkSameCaller := func(caseName string, same bool, first, second message.CallOptions) {
+	checkSameCaller := func(caseName string, same bool, first, second storedrequest.CallOptions) {
 		t.Helper()
 		if (first.Caller == second.Caller) != same {
 			t.Errorf("%s: one caller is %v, want %v", caseName, !same, same)

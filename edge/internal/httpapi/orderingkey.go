@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -11,7 +11,7 @@ import (
 // ReadOrderingKey returns the hash of the request's ordering key, or 0 if it has none. If ok is false, it has refused
 // the request.
 func (a *API) ReadOrderingKey(w http.ResponseWriter, r *http.Request, info *RequestInfo) (hash uint64, ok bool) {
-	key, err := message.ParseOrderingKey(r.Header)
+	key, err := storedrequest.ParseOrderingKey(r.Header)
 	if err != nil {
 		WriteBadRequest(w, err.Error()+".")
 		return 0, false
@@ -35,7 +35,7 @@ func (a *API) ReadOrderingKey(w http.ResponseWriter, r *http.Request, info *Requ
 
 // ConfirmOrderingKey repeats the ordering key of a request that the queue has stored, if it has one.
 func ConfirmOrderingKey(w http.ResponseWriter, r *http.Request) {
-	if values := r.Header[message.HeaderOrderingKey]; len(values) > 0 {
+	if values := r.Header[storedrequest.HeaderOrderingKey]; len(values) > 0 {
 		w.Header()[wire.HeaderOrderingKey] = []string{values[0]}
 		exposeHeaders(w.Header(), wire.HeaderOrderingKey)
 	}
@@ -43,7 +43,7 @@ func ConfirmOrderingKey(w http.ResponseWriter, r *http.Request) {
 
 // WarnAboutOrderingKey tells a caller that has sent an ordering key that the route keeps no order.
 func WarnAboutOrderingKey(w http.ResponseWriter, r *http.Request) {
-	if r.Header[message.HeaderOrderingKey] != nil {
+	if r.Header[storedrequest.HeaderOrderingKey] != nil {
 		AddWarning(w, "%s is ignored: it applies only to async calls and stream messages", wire.HeaderOrderingKey)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -27,13 +27,13 @@ func (acceptingQueue) Do(context.Context, *wire.Op) (*wire.OpResult, error) {
 // refuseIncompleteBody receives a body as the routes that store one do.
 func refuseIncompleteBody(w http.ResponseWriter, r *http.Request) {
 	const maxBytes = 10 << 20
-	memory, _ := message.NewBudget(1, maxBytes, quota.Rule{}).Reserve(quota.Caller{})
-	_, stream, err := message.ReadOrStreamBody(w, r, wire.PartSize, maxBytes, memory)
+	memory, _ := storedrequest.NewBudget(1, maxBytes, quota.Rule{}).Reserve(quota.Caller{})
+	_, stream, err := storedrequest.ReadOrStreamBody(w, r, wire.PartSize, maxBytes, memory)
 	if stream != nil {
 		defer stream.ClearReadDeadline()
 		_, err = async.NewUploader(acceptingQueue{}, nil).UploadFile(r.Context(), stream, false, nil)
 	}
-	httpapi.RefuseBody(w, r, err, message.Limit{})
+	httpapi.RefuseBody(w, r, err, storedrequest.Limit{})
 }
 
 func TestPausedBodyGets408AndItsConnectionIsClosed(t *testing.T) {

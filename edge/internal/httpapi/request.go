@@ -9,10 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 )
@@ -51,7 +51,7 @@ type RequestInfo struct {
 	// WorkerAuthorization is a worker's Authorization header, before API keys were removed from it.
 	WorkerAuthorization []string
 	// BodyLimit is the maximum size of the request body. A handler may lower it.
-	BodyLimit message.Limit
+	BodyLimit storedrequest.Limit
 	// LiftBodyLimit removes the limit on the size of the request body. It is nil except for a gRPC call under the
 	// default limit.
 	LiftBodyLimit func()
@@ -84,7 +84,7 @@ func (info *RequestInfo) QuotaKey() quota.Caller {
 
 // CallerID keeps the idempotency keys of different callers apart. It is a hash of the name of the API key's holder, or
 // else of the Authorization header, or else of the address.
-func (info *RequestInfo) CallerID(r *http.Request) (id message.CallerID) {
+func (info *RequestInfo) CallerID(r *http.Request) (id storedrequest.CallerID) {
 	identityParts := []string{"caller", quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr).Name()}
 	if authorizations := r.Header["Authorization"]; info.Caller.KeyHolder == "" && len(authorizations) > 0 {
 		identityParts = append([]string{"authorization"}, authorizations...)

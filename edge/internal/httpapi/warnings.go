@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 )
 
 // AddWarning adds a Warning header to the response, to say that a part of the request was ignored.
@@ -25,7 +25,7 @@ func AddWarning(w http.ResponseWriter, format string, args ...any) {
 // and the caller might rely on it. Sync calls get no warning, because the header is forwarded to the
 // function.
 func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
-	if r.Header[message.HeaderIdempotencyKey] == nil || info.Family.IsData() {
+	if r.Header[storedrequest.HeaderIdempotencyKey] == nil || info.Family.IsData() {
 		return
 	}
 	switch info.Family { // these cases need no warning, or a special one

@@ -13,9 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -157,12 +157,12 @@ func TestStoredCallKeepsItsReplicaPort(t *testing.T) {
 	} {
 		r := httptest.NewRequest(http.MethodPost, "/", nil)
 		r.Header.Set("Slimfaas-Edge-Port", "1:9000")
-		stored := message.WithEdgePort(message.NewStoredRequest(r, "/", "", nil, "/", false), c.acceptedOn)
+		stored := storedrequest.WithEdgePort(storedrequest.NewStoredRequest(r, "/", "", nil, "/", false), c.acceptedOn)
 		lease, ok := f.apply(record("web", 8000, c.grants...)).TryLeaseNamedReplica("web-0", load.Delivery)
 		if !ok {
 			t.Fatal("no replica")
 		}
-		err := message.UseStoredPort(lease, stored)
+		err := storedrequest.UseStoredPort(lease, stored)
 		if (err != nil) != (c.want == 0) || err == nil && lease.Port != c.want {
 			t.Errorf("%s: port %d and error %v, want port %d", name, lease.Port, err, c.want)
 		}

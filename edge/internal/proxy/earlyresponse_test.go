@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
@@ -163,7 +163,7 @@ func TestStoredRequestFailsIfItsTimeoutCutsAcknowledgedBody(t *testing.T) {
 		t.Fatal("the request succeeded, want an error")
 	}
 	const want = "did not read the whole request body within 8s (DefaultAsync.HttpTimeout"
-	if got := message.DescribeError(err, timeout, "DefaultAsync"); !strings.Contains(got, want) {
+	if got := storedrequest.DescribeError(err, timeout, "DefaultAsync"); !strings.Contains(got, want) {
 		t.Errorf("reason = %q, want it to contain %q", got, want)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
@@ -60,7 +60,7 @@ func DialTimeoutProblem(f *replica.Function) problem.Problem {
 }
 
 func (x *exchange) tooLargeProblem(err *http.MaxBytesError) problem.Problem {
-	return message.SyncLimit(x.lease.Function.Spec().MaxBodySize, err.Limit).TooLargeProblem()
+	return storedrequest.SyncLimit(x.lease.Function.Spec().MaxBodySize, err.Limit).TooLargeProblem()
 }
 
 // writeError sends the caller a problem response for a call that got no response from its function. Nothing
@@ -82,7 +82,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	case errors.As(err, &tooLargeErr):
 		p = x.tooLargeProblem(tooLargeErr)
 	case x.bodyTooSlow.Load():
-		message.SkipRestOfBody(w, x.inbound)
+		storedrequest.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
 			Type:   "urn:slimfaas:body-too-slow",
 			Title:  "Request body too slow",
@@ -92,7 +92,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 				"The function received an incomplete request.",
 		}
 	case x.bodyUnreadable.Load():
-		message.SkipRestOfBody(w, x.inbound)
+		storedrequest.SkipRestOfBody(w, x.inbound)
 		p = problem.Problem{
 			Type:   "urn:slimfaas:bad-request",
 			Title:  "Invalid request body",

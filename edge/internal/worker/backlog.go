@@ -6,7 +6,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -79,7 +79,7 @@ func (ca *call) tryQueueEvent(body []byte) (handled bool) {
 		changed := c.nextStateChange()
 		switch {
 		case c.unresponsive.Load():
-			ca.respondWithStatus(message.StatusEventBacklogFull)
+			ca.respondWithStatus(storedrequest.StatusEventBacklogFull)
 			return true
 		case c.backlogBytes.Load() == 0:
 			return false
@@ -99,9 +99,9 @@ func (ca *call) tryQueueEvent(body []byte) (handled bool) {
 func (ca *call) queueEvent(body []byte, size int64) {
 	c := ca.conn
 	if c.unresponsive.Load() {
-		ca.respondWithStatus(message.StatusEventQueued)
+		ca.respondWithStatus(storedrequest.StatusEventQueued)
 	}
-	queuedResponseTimer := time.AfterFunc(eventWriteTimeout, func() { ca.respondWithStatus(message.StatusEventQueued) })
+	queuedResponseTimer := time.AfterFunc(eventWriteTimeout, func() { ca.respondWithStatus(storedrequest.StatusEventQueued) })
 	c.writer.send(outgoingMessage{
 		messageType:        websocket.TextMessage,
 		payload:            ca.messagePrefix,
@@ -111,7 +111,7 @@ func (ca *call) queueEvent(body []byte, size int64) {
 			queuedResponseTimer.Stop()
 			c.releaseBacklog(size)
 			if err == nil {
-				ca.respondWithStatus(message.StatusEventSent)
+				ca.respondWithStatus(storedrequest.StatusEventSent)
 				return
 			}
 			ca.fail(errDisconnected)

@@ -18,9 +18,9 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -113,9 +113,9 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.ContentLength, 10)}
 	}
 	ca.method = h.Method
-	ca.id = internalHeader.Get(message.HeaderCallID)
+	ca.id = internalHeader.Get(storedrequest.HeaderCallID)
 	if ca.id != "" {
-		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
+		attempt, _ := strconv.Atoi(internalHeader.Get(storedrequest.HeaderTryNumber))
 		origin := protocol.StreamOrigin{
 			StreamName: internalHeader.Get(wire.HeaderStreamName),
 			MessageID:  internalHeader.Get(wire.HeaderStreamMessageID),
@@ -124,8 +124,8 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 			ca.restrictIfExternal(r, internalHeader)
 		}
 		ca.kind = kindAsync
-		ca.messagePrefix = r.AsyncPrefix(ca.id, origin, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
-	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
+		ca.messagePrefix = r.AsyncPrefix(ca.id, origin, attempt, internalHeader.Get(storedrequest.HeaderLastTry) == "true")
+	} else if name, _ := url.QueryUnescape(internalHeader.Get(storedrequest.HeaderEvent)); name != "" {
 		ca.restrictIfExternal(r, internalHeader)
 		ca.kind, ca.messagePrefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
@@ -144,7 +144,7 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	}
 	request := ca.buildRequest(&h)
 	if ca.isWithheld {
-		ca.refuse(message.StatusEventWithheld, "an external worker gets only public messages")
+		ca.refuse(storedrequest.StatusEventWithheld, "an external worker gets only public messages")
 		return true, nil
 	}
 	if ca.kind != kindSync &&
@@ -251,7 +251,7 @@ func (ca *call) sendAsTextMessage(body []byte, reservedBytes int64) {
 			if err != nil {
 				ca.fail(errDisconnected)
 			} else if ca.kind == kindEvent {
-				ca.respondWithStatus(message.StatusEventSent)
+				ca.respondWithStatus(storedrequest.StatusEventSent)
 			}
 		},
 	})
@@ -347,11 +347,11 @@ func (ca *call) respondWithStatus(status int) bool {
 	return ca.setOutcome(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
 }
 
-// refuse responds on behalf of a worker that must not get the request, with the reason in message.HeaderRefusal.
+// refuse responds on behalf of a worker that must not get the request, with the reason in storedrequest.HeaderRefusal.
 func (ca *call) refuse(status int, reason string) {
 	ca.setOutcome(&http.Response{
 		StatusCode: status,
-		Header:     http.Header{message.HeaderRefusal: {reason}},
+		Header:     http.Header{storedrequest.HeaderRefusal: {reason}},
 		Body:       http.NoBody,
 	}, nil)
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -215,7 +215,7 @@ func TestUnresponsiveWorkerGetsOnlyEventsUntilItRecovers(t *testing.T) {
 	if got := mustReceive(t, "the waiting call", waitingCall); got.sent || !errors.Is(got.err, errWorkerNotAccepting) {
 		t.Errorf("waiting call: got %+v, want it rejected and unsent", got)
 	}
-	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "event")); got.status != message.StatusEventQueued {
+	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "event")); got.status != storedrequest.StatusEventQueued {
 		t.Errorf("event: got %+v, want it queued", got)
 	}
 	if got := mustReceive(t, "the queued event", worker.requests); got.kind != kindEvent {

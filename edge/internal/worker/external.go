@@ -3,8 +3,8 @@ package worker
 import (
 	"net/http"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -47,7 +47,7 @@ func (ca *call) restrictIfExternal(r protocol.Request, internalHeader http.Heade
 	if !ca.conn.isExternal() {
 		return
 	}
-	ca.isWithheld = internalHeader.Get(message.HeaderEventPublic) != "true"
+	ca.isWithheld = internalHeader.Get(storedrequest.HeaderEventPublic) != "true"
 	for name := range r.Headers {
 		if name == "Authorization" || name == "Cookie" || header.IsForwardingHeader(name) {
 			delete(r.Headers, name)

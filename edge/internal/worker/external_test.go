@@ -3,8 +3,8 @@ package worker
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 )
 
 // Edges of the previous release do not mark events as public, so an unmarked event must be treated as
@@ -17,7 +17,7 @@ func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 		Method: "POST",
 		Target: "/",
 		YieldFields: func(yield func(name, value string)) {
-			yield(message.HeaderEvent, "paid")
+			yield(storedrequest.HeaderEvent, "paid")
 		},
 	})
 	if err != nil {
@@ -27,8 +27,8 @@ func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 	if err != nil {
 		t.Fatalf("ReadResponse(): %v", err)
 	}
-	if response.StatusCode != message.StatusEventWithheld {
-		t.Errorf("status of ReadResponse() = %d, want %d (withheld)", response.StatusCode, message.StatusEventWithheld)
+	if response.StatusCode != storedrequest.StatusEventWithheld {
+		t.Errorf("status of ReadResponse() = %d, want %d (withheld)", response.StatusCode, storedrequest.StatusEventWithheld)
 	}
 	if workerCall.requestStarted.Load() {
 		t.Error("the event was sent to the external worker, want it withheld")

@@ -17,8 +17,8 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -317,9 +317,9 @@ func headerFieldsForKind(kind callKind) func(yield func(name, value string)) {
 	return func(yield func(name, value string)) {
 		switch kind {
 		case kindAsync:
-			yield(message.HeaderCallID, uuid.NewV7().String())
+			yield(storedrequest.HeaderCallID, uuid.NewV7().String())
 		case kindEvent:
-			yield(message.HeaderEvent, "news")
+			yield(storedrequest.HeaderEvent, "news")
 		case kindSync:
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -88,8 +88,8 @@ func TestShutdownDeliversEventsWhileCallsAreOpen(t *testing.T) {
 
 	stop()
 	mustReceive(t, "the rejection of a new call", worker.startCall(kindSync, "new"))
-	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "news")); got.status != message.StatusEventSent {
-		t.Errorf("status of the event = %d (%v), want %d", got.status, got.err, message.StatusEventSent)
+	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "news")); got.status != storedrequest.StatusEventSent {
+		t.Errorf("status of the event = %d (%v), want %d", got.status, got.err, storedrequest.StatusEventSent)
 	} else {
 		testkit.Eventually(t, testTimeout, "the worker is registered for events only", func() bool {
 			return edge.queue.isUnresponsive(worker.conn.id)

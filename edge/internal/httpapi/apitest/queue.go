@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -28,7 +28,7 @@ const CallID = "01990000-0000-7000-8000-00000000abcd"
 type AsyncFixture struct {
 	*Fixture
 	EnqueuedRequests  []*wire.StoredRequest
-	LastOptions       message.CallOptions
+	LastOptions       storedrequest.CallOptions
 	EnqueuedFunctions []string
 	EnqueueErr        error
 	OnEnqueue         func() // if set, runs while a call is being enqueued
@@ -52,9 +52,9 @@ func NewAsyncFixture(t *testing.T) *AsyncFixture {
 		Uploader:         fakeUploader{fx},
 		Queue:            fx,
 		MaxKeylessDelay:  time.Hour,
-		SubmissionBudget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}),
+		SubmissionBudget: storedrequest.NewBudget(4, 8<<20, quota.Rule{Percent: 100}),
 		LongPollSlots:    quota.NewPool("polls", 100, quota.Rule{Percent: 100}),
-		UploadBudget:     message.NewBudget(2, 0, quota.Rule{Percent: 100}),
+		UploadBudget:     storedrequest.NewBudget(2, 0, quota.Rule{Percent: 100}),
 		MaxBodyBytes:     MaxAsyncBody,
 		Log:              slog.New(slog.DiscardHandler),
 	})
@@ -63,19 +63,19 @@ func NewAsyncFixture(t *testing.T) *AsyncFixture {
 
 // Enqueue implements asyncapi.Enqueuer.
 func (f *AsyncFixture) Enqueue(
-	_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
-) (message.Receipt, error) {
+	_ context.Context, function string, request *wire.StoredRequest, o storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
 	f.LastOptions = o
 	if f.OnEnqueue != nil {
 		f.OnEnqueue()
-		return message.Receipt{ID: CallID}, nil
+		return storedrequest.Receipt{ID: CallID}, nil
 	}
 	if f.EnqueueErr != nil {
-		return message.Receipt{}, f.EnqueueErr
+		return storedrequest.Receipt{}, f.EnqueueErr
 	}
 	f.EnqueuedFunctions = append(f.EnqueuedFunctions, function)
 	f.EnqueuedRequests = append(f.EnqueuedRequests, request)
-	return message.Receipt{ID: CallID}, nil
+	return storedrequest.Receipt{ID: CallID}, nil
 }
 
 // Do implements asyncapi.Queue.
@@ -103,22 +103,22 @@ func (f *AsyncFixture) GetResult(context.Context, *wire.GetResultRequest) (*wire
 type fakeUploader struct{ *AsyncFixture }
 
 func (f fakeUploader) Enqueue(
-	_ context.Context, _ string, request *wire.StoredRequest, body async.Body, _ message.CallOptions,
-) (message.Receipt, error) {
+	_ context.Context, _ string, request *wire.StoredRequest, body async.Body, _ storedrequest.CallOptions,
+) (storedrequest.Receipt, error) {
 	if f.OnEnqueue != nil {
 		f.OnEnqueue()
-		return message.Receipt{ID: CallID}, nil
+		return storedrequest.Receipt{ID: CallID}, nil
 	}
 	n, err := io.Copy(io.Discard, body)
 	if err != nil {
-		return message.Receipt{}, fmt.Errorf("reading it: %w", err)
+		return storedrequest.Receipt{}, fmt.Errorf("reading it: %w", err)
 	}
 	if f.EnqueueErr != nil {
-		return message.Receipt{}, f.EnqueueErr
+		return storedrequest.Receipt{}, f.EnqueueErr
 	}
 	f.EnqueuedRequests = append(f.EnqueuedRequests, request)
 	f.StreamedBytes = n
-	return message.Receipt{ID: CallID}, nil
+	return storedrequest.Receipt{ID: CallID}, nil
 }
 
 // RegisterDataRoutes registers the /data routes with a fake queue. If queueErr is nil, the queue responds with "of:"
@@ -129,8 +129,8 @@ func (f *Fixture) RegisterDataRoutes(public bool, queueErr error) {
 		Queue:       fakeDataQueue{err: queueErr},
 		IsPublic:    public,
 		Log:         slog.New(slog.DiscardHandler),
-		ValueBudget: message.NewBudget(10, 1<<20, rule),
-		FileBudget:  message.NewBudget(10, 1<<20, rule),
+		ValueBudget: storedrequest.NewBudget(10, 1<<20, rule),
+		FileBudget:  storedrequest.NewBudget(10, 1<<20, rule),
 	})
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
@@ -29,16 +29,16 @@ import (
 type Enqueuer interface {
 	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an EnqueueError.
 	Enqueue(
-		ctx context.Context, function string, request *wire.StoredRequest, options message.CallOptions,
-	) (message.Receipt, error)
+		ctx context.Context, function string, request *wire.StoredRequest, options storedrequest.CallOptions,
+	) (storedrequest.Receipt, error)
 }
 
 // Uploader stores calls with a large body. *async.Uploader implements it.
 type Uploader interface {
 	// Enqueue is like Enqueuer.Enqueue, but streams body to the queue. It may also return an error from reading body.
 	Enqueue(
-		ctx context.Context, function string, request *wire.StoredRequest, body async.Body, options message.CallOptions,
-	) (message.Receipt, error)
+		ctx context.Context, function string, request *wire.StoredRequest, body async.Body, options storedrequest.CallOptions,
+	) (storedrequest.Receipt, error)
 }
 
 // Queue is the part of *queueclient.Client that reads and changes stored calls.
@@ -61,7 +61,7 @@ type Routes struct {
 	LongPollSlots *quota.Pool
 	// SubmissionBudget limits the number and memory of the calls that are being submitted at one time.
 	// UploadBudget limits how many of them may have a streamed body.
-	SubmissionBudget, UploadBudget *message.Budget
+	SubmissionBudget, UploadBudget *storedrequest.Budget
 	// MaxBodyBytes is the largest request body that an async call may have.
 	MaxBodyBytes int64
 	// MaxKeylessDelay is the maximum SlimFaas-Delay for an external caller without an API key, if keys are
@@ -84,7 +84,7 @@ func Register(api *httpapi.API, routes Routes) {
 	routes.api = api
 	routes.warnings = &httpapi.ThrottledLog{}
 	routes.maxInlineBodyBytes = httpapi.InlineBodyLimit(api.RequestLimits)
-	api.SetBodyLimit(route.AsyncFunction, message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"})
+	api.SetBodyLimit(route.AsyncFunction, storedrequest.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"})
 	api.Handle(route.AsyncFunction, routes.serveSubmit)
 	api.Handle(route.AsyncCallback, routes.serveCallback)
 	api.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
@@ -99,7 +99,7 @@ func Register(api *httpapi.API, routes Routes) {
 
 // serveSubmit enqueues the request as an async call.
 func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
-	options, err := message.ParseCallOptions(r.Header)
+	options, err := storedrequest.ParseCallOptions(r.Header)
 	if err != nil {
 		httpapi.WriteBadRequest(w, err.Error())
 		return
@@ -112,7 +112,7 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	options.CallerKind = info.Caller.Kind()
 	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
-	options.Attributes = message.EncodeAttributes(info.Function.Spec(), info.Subpath)
+	options.Attributes = storedrequest.EncodeAttributes(info.Function.Spec(), info.Subpath)
 	if !a.checkDelayAllowed(w, r, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
@@ -123,7 +123,7 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	}
 	defer reservation.Release()
 	httpserver.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
-	body, bodyStream, err := message.ReadOrStreamBody(w, r, a.maxInlineBodyBytes, info.BodyLimit.Bytes, reservation)
+	body, bodyStream, err := storedrequest.ReadOrStreamBody(w, r, a.maxInlineBodyBytes, info.BodyLimit.Bytes, reservation)
 	switch {
 	case err != nil:
 		httpapi.RefuseBody(w, r, err, info.BodyLimit)
@@ -144,22 +144,22 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wire.StoredRequest {
 	var stored *wire.StoredRequest
 	if info.IsFromRelay {
-		stored = message.NewRelayedRequest(r, info.Subpath, info.Query, body)
+		stored = storedrequest.NewRelayedRequest(r, info.Subpath, info.Query, body)
 	} else {
-		stored = message.NewStoredRequest(
+		stored = storedrequest.NewStoredRequest(
 			r, info.Subpath, info.Query, body, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy)
 	}
 	stored.Project = info.Function.Record().GetProject()
 	// The receiver of a webhook, or of a request with "Prefer: respond-async", need not know of SlimFaas.
 	isFromAsyncRoute := info.Family == route.AsyncFunction && info.AcceptedStatus == 0
 	stored.NoCallback = !isFromAsyncRoute && !info.Function.Spec().Configuration.DefaultAsync.AlwaysCallback
-	message.KeepOrderingKey(stored, r.Header)
-	return message.WithEdgePort(stored, info.Port)
+	storedrequest.KeepOrderingKey(stored, r.Header)
+	return storedrequest.WithEdgePort(stored, info.Port)
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
-func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call message.Receipt) {
-	w.Header()[message.HeaderCallID] = []string{call.ID}
+func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call storedrequest.Receipt) {
+	w.Header()[storedrequest.HeaderCallID] = []string{call.ID}
 	w.Header().Set("Cache-Control", "no-store") // a cache in front would acknowledge later calls without storing them
 	httpapi.ConfirmOrderingKey(w, r)
 	if call.IsDuplicate {
@@ -180,12 +180,12 @@ func (a Routes) readState(ctx context.Context, callID string) string {
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
 func (a Routes) submitLargeBody(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, body *message.BodyStream,
-	options message.CallOptions,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, body *storedrequest.BodyStream,
+	options storedrequest.CallOptions,
 ) {
 	defer body.ClearReadDeadline()
 	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
-	if errors.Is(err, message.ErrCallerQuota) {
+	if errors.Is(err, storedrequest.ErrCallerQuota) {
 		body.CloseConnAfterResponse()
 		httpapi.RefuseOverQuota(w, "concurrent uploads over 1 MiB")
 		return
@@ -235,9 +235,9 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 			enqueueErr.ID() + " before you retry, or the call may run twice."
 		if hasIdempotencyKey {
 			detail = "The queue did not confirm the call, so it may or may not be enqueued. Retry with the same " +
-				message.HeaderIdempotencyKey + ", and it will be enqueued only once."
+				storedrequest.HeaderIdempotencyKey + ", and it will be enqueued only once."
 		}
-		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
+		w.Header()[storedrequest.HeaderCallID] = []string{enqueueErr.ID()}
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
 		detail = httpapi.DetailQueueTooOld
 	case code == wire.Code_CODE_FULL:
@@ -253,7 +253,7 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 			Status: http.StatusUnprocessableEntity,
 			Extra:  map[string]any{"outcome": outcome},
 			Detail: "The call was not enqueued: in the last 24 hours, this function received a different request (method, " +
-				"path, query, content type, ordering key or body) with the same " + message.HeaderIdempotencyKey +
+				"path, query, content type, ordering key or body) with the same " + storedrequest.HeaderIdempotencyKey +
 				". Use a new key for each new request.",
 		})
 		return
@@ -387,7 +387,7 @@ func (a Routes) checkCallAccess(
 	}
 	id, _ := callid.ParseElementID(info.Name) // the handler has refused an invalid ID
 	resource := access.Resource{IsStreamDelivery: id.IsStreamDelivery()}
-	resource.Path, resource.HasPrivatePath = message.CalledPath(call)
+	resource.Path, resource.HasPrivatePath = storedrequest.CalledPath(call)
 	f, exists := a.api.FindFunction(call.GetFunction())
 	if exists {
 		resource.Function = f

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -33,7 +33,7 @@ func (e fakeEnqueueError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
 // callIDHeader reads the call ID header with its exact capitalization, which older clients rely on.
 func callIDHeader(w *httptest.ResponseRecorder) string {
-	return strings.Join(map[string][]string(w.Header())[message.HeaderCallID], ",")
+	return strings.Join(map[string][]string(w.Header())[storedrequest.HeaderCallID], ",")
 }
 
 func TestAsyncCallIsStoredUnchanged(t *testing.T) {
@@ -131,7 +131,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	fx := apitest.NewAsyncFixture(t)
 	w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
-	want := message.CallOptions{
+	want := storedrequest.CallOptions{
 		Delay:          90 * time.Second,
 		MaxAge:         time.Hour,
 		ResultTTL:      90 * time.Minute,
@@ -140,7 +140,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	}
 	// TestCallerKindAndIDAreSentToQueue checks these fields.
 	fx.LastOptions.CallerKind = 0
-	fx.LastOptions.Caller = message.CallerID{}
+	fx.LastOptions.Caller = storedrequest.CallerID{}
 	if w.Code != 202 || fx.LastOptions != want {
 		t.Errorf("%d, options %+v", w.Code, fx.LastOptions)
 	}
@@ -151,8 +151,8 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	}
 	apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/async-function/fibonacci")
 	fx.LastOptions.CallerKind = 0
-	fx.LastOptions.Caller = message.CallerID{}
-	if fx.LastOptions != (message.CallOptions{Attributes: want.Attributes}) {
+	fx.LastOptions.Caller = storedrequest.CallerID{}
+	if fx.LastOptions != (storedrequest.CallOptions{Attributes: want.Attributes}) {
 		t.Errorf("nothing asked for: %+v", fx.LastOptions)
 	}
 	enqueuedBefore := len(fx.EnqueuedRequests)

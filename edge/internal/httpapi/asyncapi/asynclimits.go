@@ -7,8 +7,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -72,7 +72,7 @@ func queueFullDetail(err error, hasIdempotencyKey bool) string {
 	}
 	text = "The call was not enqueued: " + text + ". Retry later"
 	if hasIdempotencyKey && (!isKnown || limit == wire.QueueLimit_QUEUE_LIMIT_KEYS) {
-		text += ", or without " + message.HeaderIdempotencyKey
+		text += ", or without " + storedrequest.HeaderIdempotencyKey
 	}
 	return text + "."
 }

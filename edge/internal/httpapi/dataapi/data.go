@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -56,7 +56,7 @@ type Routes struct {
 	// ValueBudget and FileBudget limit the concurrent requests and the memory for their bodies. UploadSlots
 	// and DownloadSlots limit the concurrent transfers of streamed files, and LongPollSlots the requests that
 	// wait for a change.
-	ValueBudget, FileBudget                   *message.Budget
+	ValueBudget, FileBudget                   *storedrequest.Budget
 	UploadSlots, DownloadSlots, LongPollSlots *quota.Pool
 	Shutdown                                  <-chan struct{} // closed when the edge shuts down
 	Log                                       *slog.Logger
@@ -158,8 +158,8 @@ func parseDataRequest(
 		}
 		request.Id = []byte(id)
 	}
-	if keys := r.Header[message.HeaderIdempotencyKey]; keys != nil {
-		options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: keys})
+	if keys := r.Header[storedrequest.HeaderIdempotencyKey]; keys != nil {
+		options, err := storedrequest.ParseCallOptions(http.Header{storedrequest.HeaderIdempotencyKey: keys})
 		if err != nil {
 			httpapi.WriteBadRequest(w, err.Error()+".")
 			return nil
@@ -171,7 +171,7 @@ func parseDataRequest(
 
 // refuseInvalidDataID refuses a write to an invalid ID before its body is read.
 func refuseInvalidDataID(w http.ResponseWriter, r *http.Request) {
-	message.SkipRestOfBody(w, r)
+	storedrequest.SkipRestOfBody(w, r)
 	data.WriteInvalidID(w)
 }
 
@@ -221,7 +221,7 @@ func (d Routes) serve(w http.ResponseWriter, r *http.Request, info *httpapi.Requ
 		return
 	case r.Method == http.MethodPost && info.Family != route.Counter:
 		httpserver.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
-		request.Body, err = message.ReadBody(w, r, min(data.MaxValueBytes, info.BodyLimit.Bytes), reservation)
+		request.Body, err = storedrequest.ReadBody(w, r, min(data.MaxValueBytes, info.BodyLimit.Bytes), reservation)
 		if err != nil {
 			refuseDataBody(w, r, info, err)
 			return
@@ -264,7 +264,7 @@ func (d Routes) writeQueueError(w http.ResponseWriter, r *http.Request, request 
 // request's part of the memory budget, for as long as the caller takes to read it.
 func (d Routes) writeResponse(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, response *wire.DataResponse,
-	reservation *message.Reservation,
+	reservation *storedrequest.Reservation,
 ) {
 	// File is set for a file that is too large to be included in the response. Answer holds the HTTP status,
 	// header and body to send.
@@ -302,12 +302,12 @@ func (d Routes) writeResponse(
 // memory for it.
 func refuseDataBody(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, err error) {
 	switch {
-	case errors.Is(err, message.ErrTooLarge) && dataTables[info.Family] != wire.DataTable_DATA_TABLE_FILES:
+	case errors.Is(err, storedrequest.ErrTooLarge) && dataTables[info.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
 			"A value is limited to %d bytes, and this limit is fixed. For larger content, use POST /data/files, which accepts "+
 				"up to EDGE_MAX_BODY_BYTES.",
 			min(data.MaxValueBytes, info.BodyLimit.Bytes))))
-	case errors.Is(err, message.ErrBudgetExhausted):
+	case errors.Is(err, storedrequest.ErrBudgetExhausted):
 		data.WriteProblem(w, data.Busy(
 			"this edge has reached its limit of concurrent data requests. Retry later.", time.Second))
 	default:

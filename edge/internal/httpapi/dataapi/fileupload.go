@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -17,12 +17,12 @@ import (
 // a larger one is streamed in parts.
 func (d Routes) putFile(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.DataRequest,
-	reservation *message.Reservation,
+	reservation *storedrequest.Reservation,
 ) {
 	request.ContentType = []byte(r.Header.Get("Content-Type"))
 	request.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
 	request.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
-	body, bodyStream, err := message.ReadOrStreamBody(w, r, wire.PartSize, info.BodyLimit.Bytes, reservation)
+	body, bodyStream, err := storedrequest.ReadOrStreamBody(w, r, wire.PartSize, info.BodyLimit.Bytes, reservation)
 	switch {
 	case err != nil:
 		refuseDataBody(w, r, info, err)
@@ -48,7 +48,7 @@ func (d Routes) putFile(
 // streamUpload forwards a file to the queue while it is being received. mustCloseConn is true if the connection
 // is to be closed even after a complete upload.
 func (d Routes) streamUpload(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.DataRequest, body *message.BodyStream,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.DataRequest, body *storedrequest.BodyStream,
 	mustCloseConn bool,
 ) {
 	if !d.checkUploadWouldFit(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
@@ -37,14 +37,14 @@ type Publisher interface {
 type Routes struct {
 	Publisher Publisher
 	// Budget limits the number and memory of the events that are being delivered at one time.
-	Budget *message.Budget
+	Budget *storedrequest.Budget
 	// MaxBodyBytes is the largest request body that an event may have.
 	MaxBodyBytes int64
 }
 
 // Register registers /publish-event.
 func Register(api *httpapi.API, routes Routes) {
-	api.SetBodyLimit(route.PublishEvent, message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"})
+	api.SetBodyLimit(route.PublishEvent, storedrequest.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"})
 	api.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		if !api.FunctionTable.Synced() {
 			httpapi.RefuseFunctionTableNotSynced(w)
@@ -81,7 +81,7 @@ func (e Routes) servePublish(w http.ResponseWriter, r *http.Request, info *httpa
 		reservation.Release()
 		return
 	}
-	request := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	request := storedrequest.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
 	forwardCredentials := strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true")
 	resultsCh, permitted, err := e.Publisher.Publish(r.Context(), info.Name, &info.Caller, forwardCredentials, request,
 		reservation.Release)

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,7 +31,7 @@ func newEventsFixture(t *testing.T) *eventsFixture {
 	fx.API.MaxBodyBytes = 1 << 20
 	eventapi.Register(fx.API, eventapi.Routes{
 		Publisher:    fx,
-		Budget:       message.NewBudget(1, 1<<20, quota.Rule{Percent: 100}),
+		Budget:       storedrequest.NewBudget(1, 1<<20, quota.Rule{Percent: 100}),
 		MaxBodyBytes: 1000,
 	})
 	return fx

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/eventapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -56,7 +56,7 @@ func newEnvironmentsFixture(t *testing.T, rules *wire.NamespaceRules) *apitest.F
 	t.Cleanup(publisher.Close)
 	eventapi.Register(fx.API, eventapi.Routes{
 		Publisher:    publisher,
-		Budget:       message.NewBudget(100, 1<<20, quota.Rule{Percent: 100}),
+		Budget:       storedrequest.NewBudget(100, 1<<20, quota.Rule{Percent: 100}),
 		MaxBodyBytes: 1000,
 	})
 	return fx

@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
@@ -98,7 +98,7 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, job.MaxRequestBytes))
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		problem.Write(w, message.Limit{Bytes: job.MaxRequestBytes}.TooLargeProblem())
+		problem.Write(w, storedrequest.Limit{Bytes: job.MaxRequestBytes}.TooLargeProblem())
 		return nil, false
 	}
 	if err != nil {
@@ -115,7 +115,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 		return
 	}
 	httpapi.WarnAboutOrderingKey(w, r)
-	options, err := message.ParseCallOptions(r.Header)
+	options, err := storedrequest.ParseCallOptions(r.Header)
 	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.ResultTTL != 0 {
 		httpapi.WriteBadRequest(w,
 			"Of the async call headers, jobs support only Idempotency-Key, with a single value of at most 200 bytes.")
@@ -141,7 +141,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 	switch {
 	case err != nil:
 		if !errors.Is(err, queueclient.ErrNotApplied) {
-			w.Header()[message.HeaderCallID] = []string{id.String()}
+			w.Header()[storedrequest.HeaderCallID] = []string{id.String()}
 		}
 		j.writeQueueError(w, changeProblems("The queue did not confirm the job run, so it may or may not exist. "+
 			"Check GET /job/{name}/"+id.String()+" before you retry."), err)
@@ -161,7 +161,7 @@ func (j Routes) submitRun(w http.ResponseWriter, r *http.Request, info *httpapi.
 			httpapi.MarkDuplicate(w)
 			id = callid.ID(result.GetId()) // the id of the first run with this idempotency key
 		}
-		w.Header()[message.HeaderCallID] = []string{id.String()}
+		w.Header()[storedrequest.HeaderCallID] = []string{id.String()}
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
 		w.Header().Set("Location", "/job/"+ref.requested+"/"+id.String())
 		w.WriteHeader(http.StatusAccepted)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
@@ -66,8 +66,8 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 	for i := range schedules {
 		info.ProjectPort.TranslateFunctions(schedules[i].DependsOn)
 	}
-	options, err := message.ParseCallOptions(http.Header{
-		message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey],
+	options, err := storedrequest.ParseCallOptions(http.Header{
+		storedrequest.HeaderIdempotencyKey: r.Header[storedrequest.HeaderIdempotencyKey],
 	})
 	if err != nil {
 		httpapi.WriteBadRequest(w, "Nothing was scheduled: "+err.Error()+".")

@@ -8,17 +8,17 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // parseIdempotencyKey returns the request's Idempotency-Key, or "" if it has no valid one.
 func parseIdempotencyKey(header http.Header) (string, error) {
-	values := header[message.HeaderIdempotencyKey]
+	values := header[storedrequest.HeaderIdempotencyKey]
 	if values == nil {
 		return "", nil
 	}
-	options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: values})
+	options, err := storedrequest.ParseCallOptions(http.Header{storedrequest.HeaderIdempotencyKey: values})
 	if err != nil {
 		return "", err
 	}
@@ -30,9 +30,9 @@ func parseIdempotencyKey(header http.Header) (string, error) {
 func hashKey(
 	key string, info *httpapi.RequestInfo, m *wire.PublishMessage, stored *wire.StoredRequest, bodyHash hash.Hash,
 ) []byte {
-	fingerprint := message.Fingerprint(stored)
+	fingerprint := storedrequest.Fingerprint(stored)
 	if bodyHash != nil {
-		fingerprint = message.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
+		fingerprint = storedrequest.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
 	}
 	caller := m.GetCaller()
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, info.Caller.KeyHolder,
@@ -55,7 +55,7 @@ func reportKey(w http.ResponseWriter, outcome string, parseErr error) {
 
 // warnAboutCallOptions names the options of async calls that a publisher has set.
 func warnAboutCallOptions(w http.ResponseWriter, header http.Header) {
-	for _, name := range [...]string{message.HeaderDelay, message.HeaderMaxAge, message.HeaderKeepResult} {
+	for _, name := range [...]string{storedrequest.HeaderDelay, storedrequest.HeaderMaxAge, storedrequest.HeaderKeepResult} {
 		if header[name] != nil {
 			httpapi.AddWarning(w, "%s is ignored: it applies to async calls, not to stream messages",
 				strings.Replace(name, "Slimfaas", "SlimFaas", 1))

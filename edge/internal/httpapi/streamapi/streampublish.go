@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
@@ -46,7 +46,7 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 	}
 	defer reservation.Release()
 	httpserver.IgnoreDisconnect(r) // a message sent to the queue is stored even if the caller disconnects
-	body, bodyStream, err := message.ReadOrStreamBody(w, r, s.maxInlineBodyBytes, maxMessageBytes(info), reservation)
+	body, bodyStream, err := storedrequest.ReadOrStreamBody(w, r, s.maxInlineBodyBytes, maxMessageBytes(info), reservation)
 	switch {
 	case err != nil:
 		refuseMessageBody(w, r, info, err)
@@ -64,7 +64,7 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	if !info.Caller.MayGainPermissions() {
 		return
 	}
-	if r.Header[message.HeaderIdempotencyKey] != nil { // internal and external publishers have separate keys
+	if r.Header[storedrequest.HeaderIdempotencyKey] != nil { // internal and external publishers have separate keys
 		s.api.FindLocalProcess(r, info)
 	}
 	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, httpserver.ConnOpenedAt(r))
@@ -108,7 +108,7 @@ func maxMessageBytes(info *httpapi.RequestInfo) int64 {
 }
 
 func refuseMessageBody(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, err error) {
-	if errors.Is(err, message.ErrTooLarge) {
+	if errors.Is(err, storedrequest.ErrTooLarge) {
 		streams.WriteProblem(w, streams.TooLarge(maxMessageBytes(info)))
 		return
 	}
@@ -118,7 +118,7 @@ func refuseMessageBody(w http.ResponseWriter, r *http.Request, info *httpapi.Req
 // publishLargeBody uploads a body in parts and then publishes it. A dry run comes first, so that a caller without
 // access cannot make the queue store parts.
 func (s *Routes) publishLargeBody(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body *message.BodyStream,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body *storedrequest.BodyStream,
 ) {
 	defer body.ClearReadDeadline()
 	connection := w.Header()["Connection"]
@@ -136,7 +136,7 @@ func (s *Routes) publishLargeBody(
 		return
 	}
 	var bodyHash hash.Hash
-	if r.Header[message.HeaderIdempotencyKey] != nil {
+	if r.Header[storedrequest.HeaderIdempotencyKey] != nil {
 		bodyHash = sha256.New()
 	}
 	publish := func(m *wire.PublishMessage) (isRefused bool) {
@@ -229,11 +229,11 @@ func (s *Routes) publish(
 func (s *Routes) newStoredMessage(
 	r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body []byte,
 ) *wire.StoredRequest {
-	stored := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
-	message.KeepOrderingKey(stored, r.Header)
+	stored := storedrequest.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	storedrequest.KeepOrderingKey(stored, r.Header)
 	stored.Publisher = access.PublisherOf(caller)
 	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true") {
-		credentials := message.TakeCredentials(stored)
+		credentials := storedrequest.TakeCredentials(stored)
 		namespace, ok := s.api.Functions.OnlyNamespace()
 		if caller.GetEnvironment() != "" {
 			namespace, ok = caller.GetEnvironment(), true

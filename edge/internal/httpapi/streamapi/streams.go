@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
@@ -49,7 +49,7 @@ type Routes struct {
 	Uploader               Uploader
 	// Budget limits the number and memory of the requests in progress. UploadSlots and DownloadSlots limit the
 	// transfers of large bodies. None is shared with async calls, so that publishers cannot shut those out.
-	Budget                     *message.Budget
+	Budget                     *storedrequest.Budget
 	UploadSlots, DownloadSlots *quota.Pool
 	Log                        *slog.Logger
 

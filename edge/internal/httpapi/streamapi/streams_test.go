@@ -15,9 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -42,7 +42,7 @@ func newStreamFixture() *streamFixture {
 	streamapi.Register(fx.API, &streamapi.Routes{
 		Queue:         fx,
 		DownloadSlots: quota.NewPool("downloads", 1, quota.Rule{}),
-		Budget:        message.NewBudget(10, 1<<20, quota.Rule{}),
+		Budget:        storedrequest.NewBudget(10, 1<<20, quota.Rule{}),
 		Log:           slog.New(slog.DiscardHandler),
 	})
 	return fx

@@ -8,8 +8,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
@@ -57,9 +57,9 @@ type EventPublisher interface {
 // from a caller's input.
 type Collector struct {
 	Functions      *replica.Set
-	Requests       *counters.Requests // counts the completed requests
-	UploadBudget   *message.Budget    // counts the bodies over 1 MiB that are being received
-	LoadShedder    *shed.Shedder      // nil if load shedding is off
+	Requests       *counters.Requests    // counts the completed requests
+	UploadBudget   *storedrequest.Budget // counts the bodies over 1 MiB that are being received
+	LoadShedder    *shed.Shedder         // nil if load shedding is off
 	Bus            Bus
 	Deliverer      Deliverer
 	PublicServer   Server

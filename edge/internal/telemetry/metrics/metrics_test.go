@@ -14,9 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -66,7 +66,7 @@ func newCollector(functionCount int) *metrics.Collector {
 	return &metrics.Collector{
 		Functions:      set,
 		Requests:       &counters.Requests{},
-		UploadBudget:   message.NewBudget(1, 0, quota.Rule{}),
+		UploadBudget:   storedrequest.NewBudget(1, 0, quota.Rule{}),
 		Bus:            idle{},
 		Deliverer:      idle{},
 		PublicServer:   idle{},

@@ -1,11 +1,11 @@
-// Package message turns a caller's request into a value that can be stored, shared with other edges, and sent
+// Package storedrequest turns a caller's request into a value that can be stored, shared with other edges, and sent
 // to a replica later. Async calls and events both use it.
 //
 // It reads request bodies within size, memory and time limits. Its Transport sends a stored request unchanged
 // and only once, except that it follows a redirect that merely adds or removes a trailing slash.
 //
 // Such a redirect must have the status 301, 307 or 308, or for GET and HEAD also 302.
-package message
+package storedrequest
 
 import (
 	"cmp"

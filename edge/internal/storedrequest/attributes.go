@@ -1,4 +1,4 @@
-package message
+package storedrequest
 
 import (
 	"google.golang.org/protobuf/proto"
