@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -86,7 +86,7 @@ func (c firstRequest) check(t *testing.T, others ...*wire.FunctionRecord) {
 
 func newEdgeWithoutListeners(t *testing.T) *edge {
 	t.Helper()
-	functions := replica.NewSet(load.NewTracker())
+	functions := replica.NewSet(loadreport.NewTracker())
 	api := httpapi.New(httpapi.Options{
 		Functions:     functions,
 		MaxBodyBytes:  1 << 20,

@@ -19,7 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
@@ -103,8 +103,8 @@ type App struct {
 	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
 	// Reporting.
-	loadTracker    *load.Tracker
-	loadReporter   *load.Reporter
+	loadTracker    *loadreport.Tracker
+	loadReporter   *loadreport.Reporter
 	recentAttempts *recent.AttemptLog
 	wakeMetrics    *metrics.WakeHistogram
 	tracer         *tracing.Tracer // nil if tracing is off
@@ -141,7 +141,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	a := &App{
 		options:          options,
 		log:              log.With("edge", options.Name),
-		loadTracker:      load.NewTracker(),
+		loadTracker:      loadreport.NewTracker(),
 		functionTable:    functiontable.New(),
 		recentAttempts:   &recent.AttemptLog{EdgeName: options.Name},
 		departedReplicas: deadpeer.NewDeparted(),
@@ -265,8 +265,8 @@ func (a *App) setUpDelivery(transport *worker.Transport) {
 }
 
 // newLoadReporter returns the component that reports this edge's load to the scalers.
-func (a *App) newLoadReporter() *load.Reporter {
-	return &load.Reporter{
+func (a *App) newLoadReporter() *loadreport.Reporter {
+	return &loadreport.Reporter{
 		Tracker:     a.loadTracker,
 		EdgeName:    a.options.Name,
 		Incarnation: a.asyncDeliverer.Incarnation(),

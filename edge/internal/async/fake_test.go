@@ -16,7 +16,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
@@ -239,7 +239,7 @@ type testEdge struct {
 
 func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdge {
 	client := q.newClient()
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	o := Options{

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
@@ -238,7 +238,7 @@ func (d *Deliverer) tryLeaseReplica(function, replicaName string) (*replica.Leas
 	if !ok {
 		return nil, false
 	}
-	return f.TryLeaseNamedReplica(replicaName, load.Delivery)
+	return f.TryLeaseNamedReplica(replicaName, loadreport.Delivery)
 }
 
 func isDrainingOrGone(f *replica.Function, replicaName string) bool {

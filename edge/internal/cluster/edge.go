@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
@@ -29,7 +29,7 @@ type Edge struct {
 	Roster         *events.Roster // lists the other edges
 	TableFollower  *functiontable.Follower
 	Functions      *replica.Set
-	LoadTracker    *load.Tracker
+	LoadTracker    *loadreport.Tracker
 	RecentAttempts *recent.AttemptLog
 	EventPublisher *events.Publisher
 	Status         StatusSources

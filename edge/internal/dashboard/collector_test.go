@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -27,7 +27,7 @@ func newCollector(records ...*wire.FunctionRecord) *dashboard.Collector {
 	collector := &dashboard.Collector{
 		Viewer:        access.AnyOperator(),
 		EdgeName:      "edge-0",
-		Functions:     replica.NewSet(load.NewTracker()),
+		Functions:     replica.NewSet(loadreport.NewTracker()),
 		FunctionTable: loneEdge{},
 		Edge:          loneEdge{},
 		Roster:        loneEdge{},
@@ -202,7 +202,7 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 	})
 }
 
-// fakePeer is another edge that publishes load reports, as package load does.
+// fakePeer is another edge that publishes load reports, as package loadreport does.
 type fakePeer struct {
 	name          string
 	sequence      uint64

@@ -3,7 +3,7 @@ package dashboard
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -12,7 +12,7 @@ import (
 func TestStartingDependencyIsFoundThroughOthers(t *testing.T) {
 	t.Parallel()
 	for wanted := range int32(2) {
-		c := &Collector{Functions: replica.NewSet(load.NewTracker())}
+		c := &Collector{Functions: replica.NewSet(loadreport.NewTracker())}
 		add := func(name string, wanted int32, dependsOn ...string) {
 			record := &wire.FunctionRecord{Name: name, Wanted: wanted, Version: &wire.Version{Epoch: 1, Seq: 1}}
 			c.Functions.Apply(record, &function.Specification{DependsOn: dependsOn})

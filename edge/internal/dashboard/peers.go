@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -138,8 +138,8 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 		total.streams += int64(reported.load.GetStreams())
 		total.connections += int64(reported.load.GetConnections())
 		total.pendingRequests += int64(reported.load.GetParked())
-		total.recentCalls.Add(load.DecodeOutcomes(reported.load, reported.receivedAt, now))
-		if at := load.ReportedPendingSince(reported.load, reported.receivedAt); !at.IsZero() &&
+		total.recentCalls.Add(loadreport.DecodeOutcomes(reported.load, reported.receivedAt, now))
+		if at := loadreport.ReportedPendingSince(reported.load, reported.receivedAt); !at.IsZero() &&
 			(total.pendingSince.IsZero() || at.Before(total.pendingSince)) {
 			total.pendingSince = at
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -21,7 +21,7 @@ import (
 // edgeTier is a scraped edge and two others, which have served 20 functions.
 type edgeTier struct {
 	loneEdge
-	trackers    []*load.Tracker // of the other edges
+	trackers    []*loadreport.Tracker // of the other edges
 	collector   *dashboard.Collector
 	peers       []*replica.Function // the function f0 at each other edge
 	backlog     wire.DemandReport
@@ -41,7 +41,7 @@ func startEdgeTier(t *testing.T) *edgeTier {
 	}
 	c := newCollector(records...)
 	tier := &edgeTier{collector: c}
-	tier.trackers = []*load.Tracker{tier.startPeer(t, "a", records), tier.startPeer(t, "b", records)}
+	tier.trackers = []*loadreport.Tracker{tier.startPeer(t, "a", records), tier.startPeer(t, "b", records)}
 	c.Roster = tier
 	c.Edge = tier
 	c.QueriesLoad = true
@@ -82,15 +82,15 @@ func (tier *edgeTier) QueryLoad(functions []string, handle func(*wire.LoadReport
 	return func() {}, nil
 }
 
-func (tier *edgeTier) startPeer(t *testing.T, id string, records []*wire.FunctionRecord) *load.Tracker {
-	tracker := load.NewTracker()
+func (tier *edgeTier) startPeer(t *testing.T, id string, records []*wire.FunctionRecord) *loadreport.Tracker {
+	tracker := loadreport.NewTracker()
 	functions := replica.NewSet(tracker)
 	for _, record := range records {
 		functions.Apply(record, &function.Specification{})
 		tracker.Function(record.Name).RecordActivity()
 	}
 	tier.peers = append(tier.peers, functions.All()[0])
-	reporter := &load.Reporter{
+	reporter := &loadreport.Reporter{
 		Tracker:     tracker,
 		Incarnation: id,
 		Functions:   functions,

@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
@@ -38,7 +38,7 @@ type Edge struct {
 	Addr            string // host:port of the public listener
 	Functions       *replica.Set
 	Record          *wire.FunctionRecord // the function table's entry for "app"
-	LoadTracker     *load.Tracker
+	LoadTracker     *loadreport.Tracker
 	RequestCounters *counters.Requests
 	API             *httpapi.API
 	Calls           *synccall.Handler
@@ -68,7 +68,7 @@ type Config struct {
 func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	e := &Edge{LoadTracker: load.NewTracker(), RequestCounters: &counters.Requests{}}
+	e := &Edge{LoadTracker: loadreport.NewTracker(), RequestCounters: &counters.Requests{}}
 	e.Functions = replica.NewSet(e.LoadTracker)
 	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,7 +15,7 @@ import (
 // newPublishFunc returns a function that publishes an event with one subscriber. The function table also
 // holds otherFunctions unrelated functions. The subscriber has no replica, so no time is spent on calls.
 func newPublishFunc(tb testing.TB, otherFunctions int) func() {
-	functions := replica.NewSet(load.NewTracker())
+	functions := replica.NewSet(loadreport.NewTracker())
 	for i := range otherFunctions + 1 {
 		spec := subscriberSpec(noRetries, publicEvent(fmt.Sprint("event-", i)))
 		functions.Apply(&wire.FunctionRecord{Name: fmt.Sprint("fn-", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &spec)

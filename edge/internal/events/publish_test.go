@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -42,7 +42,7 @@ func newPool(t *testing.T) *upstream.Pool {
 }
 
 func newFixture(t *testing.T, concurrency int) *fixture {
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	fx := &fixture{
 		t:         t,
 		functions: set,

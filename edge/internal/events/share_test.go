@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -113,7 +113,7 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 		for _, r := range rosters {
 			rosters[i].HandleHello(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation})
 		}
-		set := replica.NewSet(load.NewTracker())
+		set := replica.NewSet(loadreport.NewTracker())
 		set.Apply(&wire.FunctionRecord{
 			Name:     "f",
 			Version:  &wire.Version{Epoch: 1, Seq: 1},
@@ -288,7 +288,7 @@ func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 			c.beforeReply = func(int) { time.Sleep(wire.EventAckTimeout + 100*time.Millisecond) }
 		},
 		"helper is at capacity": func(c *testCluster) { c.edges[1].publisher.runningShares = maxRunningShares },
-		"function unknown":      func(c *testCluster) { *c.edges[1].functions = *replica.NewSet(load.NewTracker()) },
+		"function unknown":      func(c *testCluster) { *c.edges[1].functions = *replica.NewSet(loadreport.NewTracker()) },
 		"sees no replicas": func(c *testCluster) {
 			spec := subscriberSpec(noRetries, publicEvent("e"))
 			c.edges[1].functions.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 2}}, &spec)
@@ -338,7 +338,7 @@ func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		set := replica.NewSet(load.NewTracker())
+		set := replica.NewSet(loadreport.NewTracker())
 		bus := &fakeBus{publishers: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
 		p := NewPublisher(Options{
 			Functions:          set,

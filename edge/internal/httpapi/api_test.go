@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/asyncapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
@@ -210,7 +210,7 @@ func TestStatusAndWake(t *testing.T) {
 		t.Errorf("woken %q", fx.WokenFunctions)
 	}
 	empty := httpapi.New(httpapi.Options{
-		Functions:     replica.NewSet(load.NewTracker()),
+		Functions:     replica.NewSet(loadreport.NewTracker()),
 		MaxBodyBytes:  1,
 		FunctionTable: &apitest.FunctionTable{},
 	})
@@ -244,7 +244,7 @@ func (l *lateTable) WaitSynced(ctx context.Context) error {
 func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		set := replica.NewSet(load.NewTracker())
+		set := replica.NewSet(loadreport.NewTracker())
 		late := &lateTable{functions: set, delay: 4 * time.Second}
 		late.NotSynced = true
 		api := httpapi.New(httpapi.Options{

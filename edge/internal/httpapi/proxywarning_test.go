@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
@@ -30,7 +30,7 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		api := httpapi.New(httpapi.Options{
-			Functions:     replica.NewSet(load.NewTracker()),
+			Functions:     replica.NewSet(loadreport.NewTracker()),
 			MaxBodyBytes:  1,
 			FunctionTable: &apitest.FunctionTable{},
 			Logger:        slog.New(slog.NewTextHandler(&log, nil)),

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -33,7 +33,7 @@ const (
 func newStrictFixture(t *testing.T) *apitest.AsyncFixture {
 	t.Helper()
 	fx := apitest.NewAsyncFixture(t)
-	fx.Functions = replica.NewSet(load.NewTracker())
+	fx.Functions = replica.NewSet(loadreport.NewTracker())
 	fx.API.Functions = fx.Functions
 	fx.API.StrictOrigins = true
 	fx.API.OperatorRoutesOnPublic = true

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
@@ -158,7 +158,7 @@ func TestStoredCallKeepsItsReplicaPort(t *testing.T) {
 		r := httptest.NewRequest(http.MethodPost, "/", nil)
 		r.Header.Set("Slimfaas-Edge-Port", "1:9000")
 		stored := storedrequest.WithEdgePort(storedrequest.NewStoredRequest(r, "/", "", nil, "/", false), c.acceptedOn)
-		lease, ok := f.apply(record("web", 8000, c.grants...)).TryLeaseNamedReplica("web-0", load.Delivery)
+		lease, ok := f.apply(record("web", 8000, c.grants...)).TryLeaseNamedReplica("web-0", loadreport.Delivery)
 		if !ok {
 			t.Fatal("no replica")
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -17,7 +17,7 @@ func TestPlanServesOnlyNewestAllowedGrant(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(500) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		functions := replica.NewSet(load.NewTracker())
+		functions := replica.NewSet(loadreport.NewTracker())
 		var grants []grant
 		newest := map[int]grant{}
 		for i := range uint64(8) {

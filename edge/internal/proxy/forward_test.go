@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -47,7 +47,7 @@ type testProxy struct {
 	replicaSet *replica.Set
 	record     *wire.FunctionRecord
 	fn         *replica.Function
-	tracker    *load.Tracker
+	tracker    *loadreport.Tracker
 	// callTimeout is both the failover timeout and the response header timeout.
 	callTimeout        time.Duration
 	peerIsTrustedProxy bool
@@ -62,7 +62,7 @@ type testProxy struct {
 // startProxy starts a testProxy with a ready replica at each address.
 func startProxy(t *testing.T, addresses ...string) *testProxy {
 	t.Helper()
-	p := &testProxy{tracker: load.NewTracker(), callTimeout: testkit.Deadline}
+	p := &testProxy{tracker: loadreport.NewTracker(), callTimeout: testkit.Deadline}
 	set := replica.NewSet(p.tracker)
 	rec := &wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 1}}
 	for i, address := range addresses {
@@ -91,7 +91,7 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			w = &grpcwire.Writer{ResponseWriter: w}
 		}
 		parsedRoute := route.Parse(r.RequestURI)
-		lease, ok := p.fn.TryLeaseReplica(load.Sync, nil)
+		lease, ok := p.fn.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			http.Error(w, "no replica", http.StatusTeapot)
 			return
@@ -107,7 +107,7 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			KeepForwardedHeaders: p.peerIsTrustedProxy,
 			Caller:               &caller,
 			TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
-				return p.fn.TryLeaseReplica(load.Sync, wasTried)
+				return p.fn.TryLeaseReplica(loadreport.Sync, wasTried)
 			},
 			WaitForLease:    func(bool) (*replica.Lease, bool) { return nil, false },
 			FailoverTimeout: p.callTimeout,
@@ -397,7 +397,7 @@ func TestBusyReplicaGets503AfterConnectTimeout(t *testing.T) {
 	listener, _ := testkit.FullListener(t)
 	p := startProxy(t, listener.Addr().String())
 	// A replica that has responded before counts as busy rather than unreachable when its dials time out.
-	earlierLease, _ := p.fn.TryLeaseReplica(load.Sync, nil)
+	earlierLease, _ := p.fn.TryLeaseReplica(loadreport.Sync, nil)
 	earlierLease.MarkResponded()
 	earlierLease.End()
 	p.callTimeout = 800 * time.Millisecond

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -129,10 +129,10 @@ func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 				p = startProxy(t, failingAddr, healthyAddr)
 				// Keep a lease on the healthy replica, so that the balancer picks the failing one (fn-fib-0) for
 				// the call.
-				healthyLease, _ := p.fn.TryLeaseReplica(load.Sync, nil)
+				healthyLease, _ := p.fn.TryLeaseReplica(loadreport.Sync, nil)
 				if healthyLease.Name == "fn-fib-0" {
 					healthyLease.End()
-					healthyLease, _ = p.fn.TryLeaseReplica(load.Sync, nil)
+					healthyLease, _ = p.fn.TryLeaseReplica(loadreport.Sync, nil)
 				}
 				defer healthyLease.End()
 				req, err := http.NewRequestWithContext(t.Context(), c.method, p.url+"/function/fib", strings.NewReader(c.body))

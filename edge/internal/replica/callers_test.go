@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -14,7 +14,7 @@ import (
 // is limited to that replica's namespace.
 func TestCallerIsIdentifiedByAddress(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	applyFunction := func(name, namespace string, trustsOtherNamespaces bool, replicas ...*wire.Replica) {
 		s.Apply(&wire.FunctionRecord{
 			Name:                  name,
@@ -65,7 +65,7 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 
 func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	addr := netip.MustParseAddr("192.0.2.1")
 	for i, step := range []struct {
 		function    string
@@ -87,7 +87,7 @@ func TestAddressOfSeveralReplicasIsTrustedUntilTheLastIsGone(t *testing.T) {
 
 func TestLocalProcessDoesNotOwnLoopback(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	for i, host := range []string{"127.0.0.1", "127.0.0.2", "::1"} {
 		r := newReplica(i, ready)
 		r.Host = host

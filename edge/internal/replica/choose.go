@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -31,7 +31,7 @@ const (
 type Lease struct {
 	*Replica
 	Function          *Function
-	countedCall       load.Call
+	countedCall       loadreport.Call
 	connection        *Connection  // nil unless TrackConnection watches the call
 	pace              *releasePace // nil unless it comes from TryLeaseReleased
 	slots             heldSlots
@@ -58,8 +58,8 @@ const (
 // TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
 // It returns false if no replica is available now, a sync concurrency limit is reached, or the function is
 // waiting for a dependency.
-func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*Lease, bool) {
-	if kind == load.Sync && len(f.PendingDependencies()) > 0 {
+func (f *Function) TryLeaseReplica(kind loadreport.Kind, skip func(*Replica) bool) (*Lease, bool) {
+	if kind == loadreport.Sync && len(f.PendingDependencies()) > 0 {
 		return nil, false
 	}
 	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
@@ -81,7 +81,7 @@ func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*L
 
 // TryLeaseNamedReplica leases the named replica regardless of its load and warm-up limit. It returns false if
 // the replica is not available now.
-func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bool) {
+func (f *Function) TryLeaseNamedReplica(name string, kind loadreport.Kind) (*Lease, bool) {
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.Usable() {
 			return f.lease(r, kind, leaseNamed)
@@ -94,13 +94,13 @@ func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bo
 // r's warm-up limit, or that loses the race to be the trial call after a suspicion of r has expired. It
 // counts the call before checking that r is still usable, so that a draining replica gets no call after it
 // was reported with zero open calls.
-func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
+func (f *Function) leaseIfWithinLimits(r *Replica, kind loadreport.Kind, mode leaseMode) (*Lease, bool) {
 	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
 	}
 	holdsDialPermit := false
-	if kind != load.Delivery { // async calls and events are not subject to the dial cap
+	if kind != loadreport.Delivery { // async calls and events are not subject to the dial cap
 		holdsDialPermit, ok = r.state.dialLimiter.acquire()
 		if !ok {
 			f.releaseSlots(r.state, slots)

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
@@ -15,7 +15,7 @@ func distributeCalls(t *testing.T, f *replica.Function, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
 	for range n {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatalf("TryLeaseReplica() = false after the calls %v, want %d leases", got, n)
 		}
@@ -61,7 +61,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		time.Sleep(time.Minute)
 		failCall := func() {
 			t.Helper()
-			lease, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
+			lease, ok := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Sync)
 			if !ok {
 				t.Fatal("TryLeaseNamedReplica(fn-fib-1) = false, want true")
 			}
@@ -95,7 +95,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		}
 		time.Sleep(31 * time.Second)
 		for range 2 { // one of these is the trial
-			lease, _ := f.TryLeaseReplica(load.Sync, nil)
+			lease, _ := f.TryLeaseReplica(loadreport.Sync, nil)
 			lease.MarkResponded()
 			lease.End()
 		}
@@ -111,7 +111,7 @@ func TestOnlyReplicaIsUsedEvenIfSuspected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 		for i := range 100 {
-			lease, ok := f.TryLeaseReplica(load.Sync, nil)
+			lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 			if !ok {
 				t.Fatalf("TryLeaseReplica() after %d failures = false, want the only replica", i)
 			}
@@ -134,7 +134,7 @@ func TestRefusingReplicaIsReportedAfterOneSecond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-		lease, _ := f.TryLeaseReplica(load.Sync, nil)
+		lease, _ := f.TryLeaseReplica(loadreport.Sync, nil)
 		defer lease.End()
 		for range 10 {
 			lease.MarkDialFailed(true)

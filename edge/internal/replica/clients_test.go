@@ -7,14 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
 	t.Parallel()
-	s := NewSet(load.NewTracker())
+	s := NewSet(loadreport.NewTracker())
 	for i, step := range []struct {
 		wanted       int32
 		wakeLoop     uint32
@@ -50,7 +50,7 @@ func TestHoldersAreTheClientsOfStandingConnections(t *testing.T) {
 			kind   ConnectionKind
 			client string
 		}{{TCP, "10.0.0.2"}, {WebSocket, "10.0.0.1"}, {EventStream, "::ffff:10.0.0.2"}, {Response, "10.0.0.3"}} {
-			lease, _ := f.TryLeaseNamedReplica("f-0", load.Sync)
+			lease, _ := f.TryLeaseNamedReplica("f-0", loadreport.Sync)
 			defer lease.End()
 			lease.TrackConnection(c.kind, netip.MustParseAddr(c.client), time.Hour, func() {})
 			time.Sleep(time.Second)

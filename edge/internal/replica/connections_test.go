@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -33,7 +33,7 @@ func (fx *drainFixture) apply(state wire.ReplicaState, closure wire.Closure) {
 }
 
 func (fx *drainFixture) lease(name string) *replica.Lease {
-	l, ok := fx.f.TryLeaseNamedReplica(name, load.Sync)
+	l, ok := fx.f.TryLeaseNamedReplica(name, loadreport.Sync)
 	if !ok {
 		fx.t.Fatalf("TryLeaseNamedReplica(%s) = false, want true", name)
 	}
@@ -175,7 +175,7 @@ func TestSilentConnectionIsCountedAndKeepsItsFunctionAwake(t *testing.T) {
 		fx := newDrainFixture(t)
 		expectCounts := func(calls, standing, silent int64) {
 			t.Helper()
-			want := load.Counts{SyncCalls: calls, Streams: calls, Standing: standing, Silent: silent}
+			want := loadreport.Counts{SyncCalls: calls, Streams: calls, Standing: standing, Silent: silent}
 			if got := fx.f.Load().Counts(); got != want {
 				t.Errorf("Counts() = %+v, want %+v", got, want)
 			}

@@ -5,14 +5,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
 // leaseUpTo takes as many leases as are available, up to n.
 func leaseUpTo(f *replica.Function, n int) (leases []*replica.Lease) {
 	for range n {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			break
 		}
@@ -57,7 +57,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	if got := f.ReplicasWithRecentDialTimeouts(); len(got) != 1 {
 		t.Fatalf("ReplicasWithRecentDialTimeouts() = %q, want one", got)
 	}
-	if delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
+	if delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Delivery); !ok {
 		t.Error("a delivery got no lease, want it exempt from the dial cap")
 	} else {
 		delivery.End()
@@ -93,8 +93,8 @@ func TestBusyReplicaIsPreferredToRefusingOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-		busyLease, _ := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
-		refusingLease, _ := f.TryLeaseNamedReplica("fn-fib-2", load.Sync)
+		busyLease, _ := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Sync)
+		refusingLease, _ := f.TryLeaseNamedReplica("fn-fib-2", loadreport.Sync)
 		busyLease.MarkDialFailed(false)
 		leases := leaseUpTo(f, 1)
 		if len(leases) != 1 {

@@ -3,7 +3,7 @@ package replica
 import (
 	"slices"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,7 +24,7 @@ func (r *Replica) takesEvents() bool { return !r.IsHinted && r.state.takesEvents
 // the EventTargets.
 func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	if !f.HasWorkers() {
-		if lease, ok := f.TryLeaseNamedReplica(name, load.Delivery); ok {
+		if lease, ok := f.TryLeaseNamedReplica(name, loadreport.Delivery); ok {
 			lease.countOrdinaryEvent()
 			return lease, true
 		}
@@ -33,7 +33,7 @@ func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 		switch {
 		case r.Name != name:
 		case r.IsWorker():
-			call, _ := f.load.BeginCall(&r.state.load, load.Delivery)
+			call, _ := f.load.BeginCall(&r.state.load, loadreport.Delivery)
 			return &Lease{Replica: r, Function: f, countedCall: call}, true
 		case r.takesEvents():
 			return f.admitEvent(r)
@@ -75,7 +75,7 @@ func (f *Function) admitEvent(r *Replica) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()
-	call, _ := f.load.BeginCall(&r.state.load, load.NonWaking)
+	call, _ := f.load.BeginCall(&r.state.load, loadreport.NonWaking)
 	if !r.takesEvents() {
 		call.End()
 		return nil, false
@@ -99,7 +99,7 @@ func (f *Function) admitHandlerCall(r *Replica) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()
-	lease, ok := f.leaseIfWithinLimits(r, load.NonWaking, leaseHandler)
+	lease, ok := f.leaseIfWithinLimits(r, loadreport.NonWaking, leaseHandler)
 	if ok {
 		lease.isAdmitted = true
 		lease.isHandlerCall = true

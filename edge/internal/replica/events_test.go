@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -74,7 +74,7 @@ func TestEventOfDrainIsReportedApartAndIsNoActivity(t *testing.T) {
 	s := newSlotFixture(t, 0, 0)
 	f := s.function()
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
-	if _, ok := f.TryLeaseNamedReplica("f-0", load.Delivery); ok {
+	if _, ok := f.TryLeaseNamedReplica("f-0", loadreport.Delivery); ok {
 		t.Error("a replica that takes only events got an async attempt")
 	}
 	lease, ok := f.TryLeaseForEvent("f-0")
@@ -83,7 +83,7 @@ func TestEventOfDrainIsReportedApartAndIsNoActivity(t *testing.T) {
 	}
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, false)
 	s.checkOnlyEventsOpen(1)
-	if got := f.Load().Counts(); got != (load.Counts{}) {
+	if got := f.Load().Counts(); got != (loadreport.Counts{}) {
 		t.Errorf("Counts() during the event = %+v, want none", got)
 	}
 	lease.End()
@@ -134,7 +134,7 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 			t.Errorf("report = %s, want %s", got, want)
 		}
 	}
-	f.TryLeaseNamedReplica("f-0", load.Delivery) // an async attempt
+	f.TryLeaseNamedReplica("f-0", loadreport.Delivery) // an async attempt
 	earlier, _ := f.TryLeaseForEvent("f-0")
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
 	expectReport("2 open, 1 earlier, 0 served, taken false")

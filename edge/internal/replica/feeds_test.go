@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -108,7 +108,7 @@ func TestServedFeedsExpireInTheLastHold(t *testing.T) {
 		socket := fx.open(replica.WebSocket, 0)
 		synctest.Sleep(time.Hour)
 		fx.drainWith(func(*wire.FunctionRecord, *wire.Replica) {})
-		if _, ok := fx.f.TryLeaseReplica(load.Sync, nil); ok {
+		if _, ok := fx.f.TryLeaseReplica(loadreport.Sync, nil); ok {
 			t.Error("TryLeaseReplica() in the last hold = true, want false")
 		}
 		synctest.Sleep(httpTimeout/2 - 1)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -24,7 +24,7 @@ type Function struct {
 	name               string
 	set                *Set
 	operatorWakeUnixMs atomic.Int64 // see NoteOperatorWake
-	load               *load.Function
+	load               *loadreport.Function
 	snapshot           atomic.Pointer[functionSnapshot]
 	roundRobinCounter  atomic.Uint32 // rotates among replicas that are equally loaded
 	lastWakeCall       atomic.Pointer[wakeCall]
@@ -104,7 +104,7 @@ func (f *Function) Spec() *function.Specification { return f.snapshot.Load().spe
 func (f *Function) PendingDependencies() []string { return f.Record().GetAwaited() }
 
 // Load returns the function's load counters.
-func (f *Function) Load() *load.Function { return f.load }
+func (f *Function) Load() *loadreport.Function { return f.load }
 
 // Replicas returns the replicas that have an address, from the record and from hints, in any state.
 func (f *Function) Replicas() []*Replica { return f.snapshot.Load().replicas }

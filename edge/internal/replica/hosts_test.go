@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -12,7 +12,7 @@ import (
 
 func TestLongestPathPrefixWinsUnderAHost(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	for name, claims := range map[string][]string{
 		"web": {"shop.example"}, "api": {"shop.example/api", "only.test.example/api", "*.example/api"},
 		"v2": {"shop.example/api/v2"}, "docs": {"shop.example/api-docs"}, "any": {"*.test.example"},

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -18,7 +18,7 @@ var callerAddr = netip.MustParseAddr(callerIP)
 
 // newBackend returns a set with one function, in the namespace "".
 func newBackend() (*replica.Set, *replica.Function) {
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	s.Apply(&wire.FunctionRecord{Name: "backend"}, &function.Specification{})
 	backend, _ := s.Get("backend")
 	return s, backend

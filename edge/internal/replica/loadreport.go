@@ -4,16 +4,16 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 )
 
-// ReplicaReport implements load.Functions.
-func (s *Set) ReplicaReport(name string) load.ReplicaReport {
+// ReplicaReport implements loadreport.Functions.
+func (s *Set) ReplicaReport(name string) loadreport.ReplicaReport {
 	f, ok := s.Get(name)
 	if !ok {
-		return load.ReplicaReport{}
+		return loadreport.ReplicaReport{}
 	}
-	report := load.ReplicaReport{
+	report := loadreport.ReplicaReport{
 		Draining:    f.DrainingReplicas(),
 		Busy:        f.BusyReplicas(),
 		Refusing:    f.RefusingReplicas(),
@@ -24,13 +24,13 @@ func (s *Set) ReplicaReport(name string) load.ReplicaReport {
 	return report
 }
 
-// HasDrainingOrRefusing implements load.Functions.
+// HasDrainingOrRefusing implements loadreport.Functions.
 func (s *Set) HasDrainingOrRefusing(name string) bool {
 	f, ok := s.Get(name)
 	return ok && (len(f.DrainingReplicas()) > 0 || len(f.RefusingReplicas()) > 0)
 }
 
-// RecentCalls implements load.Functions.
+// RecentCalls implements loadreport.Functions.
 func (s *Set) RecentCalls(name string, now time.Time) health.RecentCalls {
 	f, ok := s.Get(name)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -51,7 +51,7 @@ func (f *Function) admitNested(origin *Function) (*Lease, bool) {
 	offset := int(f.roundRobinCounter.Add(1))
 	for i := range replicas {
 		if r := replicas[(offset+i)%len(replicas)]; r.takesNestedFrom(origin) {
-			if lease, ok := f.admit(r, load.Sync, leaseNested); ok {
+			if lease, ok := f.admit(r, loadreport.Sync, leaseNested); ok {
 				return lease, true
 			}
 		}

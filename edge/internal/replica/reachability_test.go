@@ -5,14 +5,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 )
 
 func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-		lease, _ := f.TryLeaseReplica(load.Sync, nil)
+		lease, _ := f.TryLeaseReplica(loadreport.Sync, nil)
 		defer lease.End()
 		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()

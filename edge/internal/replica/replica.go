@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -40,7 +40,7 @@ const (
 // replicaState is the mutable state of one incarnation of a replica. Each update of the function table
 // creates a new Replica value, and they all point to the same replicaState. Times are in Unix nanoseconds.
 type replicaState struct {
-	load                 load.Replica
+	load                 loadreport.Replica
 	slots                slotPool // enforces the per-replica limit on sync calls (NumberParallelRequestPerPodSync)
 	dialLimiter          dialLimiter
 	connections          connectionSet

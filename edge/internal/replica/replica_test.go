@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -55,7 +55,7 @@ func defaultSpec() *function.Specification {
 // newSet returns a Set with rec applied, and its function "fib".
 func newSet(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Function) {
 	t.Helper()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	s.Apply(rec, defaultSpec())
 	f, ok := s.Get("fib")
 	if !ok {
@@ -88,7 +88,7 @@ func TestLeasesAreSpreadEvenly(t *testing.T) {
 		newRecord(1, 1, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready), newReplica(4, pending)))
 	got := map[string]int{}
 	for range 6 {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatalf("TryLeaseReplica() = false after the calls %v, want 6 leases", got)
 		}
@@ -121,7 +121,7 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 100 * n {
 			callers.Go(func() {
-				lease, ok := f.TryLeaseReplica(load.Sync, nil)
+				lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 				if !ok {
 					t.Errorf("TryLeaseReplica() among %d replicas = false, want true", n)
 					return
@@ -163,13 +163,13 @@ func TestUsabilityFollowsReplicaState(t *testing.T) {
 			t.Errorf("%s: NeedsProbe = %v, want %v", r.Name, r.NeedsProbe(), want)
 		}
 	}
-	if _, ok := f.TryLeaseNamedReplica("fn-fib-3", load.Delivery); ok {
+	if _, ok := f.TryLeaseNamedReplica("fn-fib-3", loadreport.Delivery); ok {
 		t.Error("TryLeaseNamedReplica() of a draining replica = true, want false")
 	}
-	if _, ok := f.TryLeaseNamedReplica("fn-fib-9", load.Delivery); ok {
+	if _, ok := f.TryLeaseNamedReplica("fn-fib-9", loadreport.Delivery); ok {
 		t.Error("TryLeaseNamedReplica() of an unknown replica = true, want false")
 	}
-	if _, ok := f.TryLeaseReplica(load.Sync, func(r *replica.Replica) bool { return true }); ok {
+	if _, ok := f.TryLeaseReplica(loadreport.Sync, func(r *replica.Replica) bool { return true }); ok {
 		t.Error("TryLeaseReplica() after every replica was tried = true, want false")
 	}
 }
@@ -221,23 +221,23 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	s.Apply(newRecord(1, 2, newReplica(1, ready)), spec)
 	var leases []*replica.Lease
 	for range 2 {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatalf("a just-woken replica took %d calls, want 2", len(leases))
 		}
 		leases = append(leases, lease)
 	}
-	if _, ok := f.TryLeaseReplica(load.Sync, nil); ok {
+	if _, ok := f.TryLeaseReplica(loadreport.Sync, nil); ok {
 		t.Fatal("a third call went to a just-woken replica that may have two")
 	}
-	if d, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
+	if d, ok := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Delivery); !ok {
 		t.Fatal("a delivery got no lease, want it exempt from the warm-up limit")
 	} else {
 		d.End()
 	}
 	leases[0].End()
 	for range 10 {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatal("TryLeaseReplica() after a call ended = false, want true")
 		}
@@ -245,7 +245,7 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 		lease.End()
 	}
 	for range 20 {
-		if _, ok := f.TryLeaseReplica(load.Sync, nil); !ok {
+		if _, ok := f.TryLeaseReplica(loadreport.Sync, nil); !ok {
 			t.Fatal("TryLeaseReplica() after ten responses = false, want the warm-up limit lifted")
 		}
 	}
@@ -254,11 +254,11 @@ func testWarmupLimitEndsAfterTenResponses(t *testing.T) {
 func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-	failedLease, _ := f.TryLeaseReplica(load.Sync, nil)
+	failedLease, _ := f.TryLeaseReplica(loadreport.Sync, nil)
 	failedLease.MarkDialFailed(true)
 	failedLease.End()
 	for range 5 {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatal("TryLeaseReplica() = false, want the reachable replica")
 		}
@@ -312,7 +312,7 @@ func TestStaleHintIsIgnored(t *testing.T) {
 	// A hint for a replica that was never in a record is dropped when a connection is refused.
 	s.Apply(newRecord(3, 4), defaultSpec())
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
-	lease, ok := f.TryLeaseReplica(load.Sync, nil)
+	lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 	if !ok {
 		t.Fatal("TryLeaseReplica() = false, want the hinted replica")
 	}
@@ -345,7 +345,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 				mu.Lock()
 				reportedZeroBefore := reportedZero["fn-fib-1"]
 				mu.Unlock()
-				lease, ok := f.TryLeaseReplica(load.Sync, nil)
+				lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 				if !ok {
 					continue
 				}
@@ -392,7 +392,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 func TestOpenCallsSurviveReplicaReappearingAsDraining(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-	lease, _ := f.TryLeaseReplica(load.Sync, nil)
+	lease, _ := f.TryLeaseReplica(loadreport.Sync, nil)
 	s.Apply(newRecord(2, 1), defaultSpec())
 	s.Apply(newRecord(2, 2, newReplica(1, draining)), defaultSpec())
 	if got := openCallsOnDrainingReplicas(f)["fn-fib-1"]; got != 1 {
@@ -435,7 +435,7 @@ func TestTrustedAddressesFollowFunctionTable(t *testing.T) {
 
 func TestHostNamesBelongToOneFunction(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	var seq uint64
 	applyHosts := func(name string, hosts ...string) {
 		seq++
@@ -483,7 +483,7 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 
 func TestDrainOfReplicaWithoutPortIsAcknowledged(t *testing.T) {
 	t.Parallel()
-	s := replica.NewSet(load.NewTracker())
+	s := replica.NewSet(loadreport.NewTracker())
 	s.Apply(&wire.FunctionRecord{
 		Name:    "worker",
 		Version: &wire.Version{Seq: 7},

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,7 +15,7 @@ import (
 func respond(t *testing.T, f *replica.Function, name string, statuses ...int) {
 	t.Helper()
 	for _, status := range statuses {
-		lease, ok := f.TryLeaseNamedReplica(name, load.Sync)
+		lease, ok := f.TryLeaseNamedReplica(name, loadreport.Sync)
 		if !ok {
 			t.Fatalf("TryLeaseNamedReplica(%s) = false, want true", name)
 		}
@@ -30,7 +30,7 @@ func shareOfFastReplica(t *testing.T, f *replica.Function) float64 {
 	const calls = 6000
 	count := 0
 	for i := range calls {
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if !ok {
 			t.Fatalf("TryLeaseReplica() for call %d = false, want true", i)
 		}
@@ -107,7 +107,7 @@ func TestOverloadedReplicaThatReturnsErrorsGetsLessThanItsTurn(t *testing.T) {
 		time.Sleep(time.Minute)
 		for range 20 {
 			respond(t, f, "fn-fib-1", http.StatusServiceUnavailable)
-			lease, _ := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
+			lease, _ := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Sync)
 			defer lease.End()
 		}
 		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 {

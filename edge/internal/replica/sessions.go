@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,13 +29,13 @@ func (r *Replica) KeepsSessions() bool { return r.state.routingMode.Load() == ro
 // as it KeepsSessions. It returns false if r is not available now.
 func (f *Function) TryLeaseForSession(r *Replica) (*Lease, bool) {
 	if !r.KeepsSessions() {
-		return f.TryLeaseNamedReplica(r.Name, load.Sync)
+		return f.TryLeaseNamedReplica(r.Name, loadreport.Sync)
 	}
-	return f.admit(r, load.Sync, leaseDraining)
+	return f.admit(r, loadreport.Sync, leaseDraining)
 }
 
 // lease leases a usable replica.
-func (f *Function) lease(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
+func (f *Function) lease(r *Replica, kind loadreport.Kind, mode leaseMode) (*Lease, bool) {
 	if r.state.isServing() {
 		return f.admit(r, kind, mode)
 	}
@@ -43,7 +43,7 @@ func (f *Function) lease(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bo
 }
 
 // admit leases a replica for a call that a drain must not take for earlier work.
-func (f *Function) admit(r *Replica, kind load.Kind, mode leaseMode) (*Lease, bool) {
+func (f *Function) admit(r *Replica, kind loadreport.Kind, mode leaseMode) (*Lease, bool) {
 	admitted := &r.state.admitted
 	admitted.mu.Lock()
 	defer admitted.mu.Unlock()

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -37,7 +37,7 @@ func TestAdmittedCallsAreLimitedAndReportedApart(t *testing.T) {
 			t.Errorf("reported Admitted = %d, want %d", report.GetAdmitted(), admitted)
 		}
 	}
-	if _, ok := f.TryLeaseReplica(load.Sync, nil); ok {
+	if _, ok := f.TryLeaseReplica(loadreport.Sync, nil); ok {
 		t.Error("TryLeaseReplica() during the drain = true, want only calls of a session admitted")
 	}
 	admitted, ok := f.TryLeaseForSession(f.Replicas()[0])

@@ -27,7 +27,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -37,7 +37,7 @@ import (
 
 // Set holds all functions of the function table. It is safe for concurrent use.
 type Set struct {
-	loads *load.Tracker
+	loads *loadreport.Tracker
 	// OnAvailable is called, without locks held, when a function may be able to take another call, so that
 	// pending requests can try again. Set it before the first Apply.
 	OnAvailable func(*Function) `json:"Woken"`
@@ -82,7 +82,7 @@ type Set struct {
 }
 
 // NewSet returns an empty Set that counts its calls in loads.
-func NewSet(loads *load.Tracker) *Set {
+func NewSet(loads *loadreport.Tracker) *Set {
 	s := &Set{loads: loads, jobs: map[string]*functionSnapshot{}}
 	s.environments.records = map[string]*wire.FunctionRecord{}
 	s.replicaProcesses = sockowner.NewFinder(s.listProcessGroups)

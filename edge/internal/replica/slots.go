@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -69,10 +69,10 @@ func (f *Function) RequestSlots() {
 type heldSlots struct{ function, replica bool }
 
 // acquireSlots takes all concurrency slots that a call on r needs, or none.
-func (f *Function) acquireSlots(r *Replica, kind load.Kind) (held heldSlots, ok bool) {
+func (f *Function) acquireSlots(r *Replica, kind loadreport.Kind) (held heldSlots, ok bool) {
 	functionLimit, replicaLimit := f.syncLimits()
 	// The queue itself limits async calls and events.
-	if kind == load.Delivery || (functionLimit <= 0 && replicaLimit <= 0) {
+	if kind == loadreport.Delivery || (functionLimit <= 0 && replicaLimit <= 0) {
 		return held, true
 	}
 	for _, requirement := range []struct {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -23,7 +23,7 @@ type slotFixture struct {
 }
 
 func newSlotFixture(t *testing.T, perFunction, perReplica int) *slotFixture {
-	fx := &slotFixture{T: t, Set: NewSet(load.NewTracker())}
+	fx := &slotFixture{T: t, Set: NewSet(loadreport.NewTracker())}
 	fx.OnSlotsChanged = func() { fx.reportRequests.Add(1) }
 	fx.spec = function.Specification{NumberParallelRequestSync: perFunction, NumberParallelRequestPerPodSync: perReplica}
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
@@ -81,7 +81,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	f := fx.function()
 	tryLease := func(want bool) *Lease {
 		t.Helper()
-		lease, ok := f.TryLeaseReplica(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(loadreport.Sync, nil)
 		if ok != want {
 			t.Fatalf("a call may begin: %v, want %v", ok, want)
 		}
@@ -100,7 +100,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	fx.checkReport(false, "f =3/1 f-0=1/1")
 	fx.checkReport(false, "")
 	fx.checkReport(true, "f =3/1 f-0=1/1")
-	if delivery, ok := f.TryLeaseNamedReplica("f-0", load.Delivery); !ok {
+	if delivery, ok := f.TryLeaseNamedReplica("f-0", loadreport.Delivery); !ok {
 		t.Error("a delivery got no lease, want it to need no sync call's slot")
 	} else {
 		delivery.End()
@@ -126,14 +126,14 @@ func TestRevokedSlotIsReturnedWhenCallEnds(t *testing.T) {
 	t.Parallel()
 	fx := newSlotFixture(t, 0, 5)
 	fx.grantSlots("f", "f-0", 2)
-	lease, ok := fx.function().TryLeaseReplica(load.Sync, nil)
+	lease, ok := fx.function().TryLeaseReplica(loadreport.Sync, nil)
 	if !ok {
 		t.Fatal("TryLeaseReplica() with two granted slots = false, want true")
 	}
 	fx.checkReport(false, "f f-0=2/1")
 	fx.grantSlots("f", "f-0", 0)
 	fx.checkReport(false, "f f-0=1/1")
-	if _, ok := fx.function().TryLeaseReplica(load.Sync, nil); ok {
+	if _, ok := fx.function().TryLeaseReplica(loadreport.Sync, nil); ok {
 		t.Fatal("TryLeaseReplica() after the slots were withdrawn = true, want false")
 	}
 	before := fx.reportRequests.Load()
@@ -150,7 +150,7 @@ func TestSlotsOfDrainingReplicaAreReturned(t *testing.T) {
 	t.Parallel()
 	fx := newSlotFixture(t, 0, 5)
 	fx.grantSlots("f", "f-0", 4)
-	lease, _ := fx.function().TryLeaseReplica(load.Sync, nil)
+	lease, _ := fx.function().TryLeaseReplica(loadreport.Sync, nil)
 	fx.checkReport(false, "f f-0=4/1")
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
 	fx.checkReport(false, "f f-0=1/1")
@@ -217,7 +217,7 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	f := fx.function()
 	pickedReplica := f.pickReplica(nil)
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if _, ok := f.leaseIfWithinLimits(pickedReplica, load.Sync, leaseBalanced); ok {
+	if _, ok := f.leaseIfWithinLimits(pickedReplica, loadreport.Sync, leaseBalanced); ok {
 		t.Error("leaseIfWithinLimits() of a replica that began to drain after it was picked = true, want false")
 	}
 	if open := f.DrainingReplicas()[0].GetOpen(); open != 0 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -15,7 +15,7 @@ import (
 func TestEventIndexAgreesWithTheFunctions(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	events := []string{"a", "b", "c"}
 	for step := range uint64(3000) {
 		record := &wire.FunctionRecord{

@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
 // leaseAll leases replicas for sync calls until one is refused, at most 50 times, and returns how many it got.
 func leaseAll(f *replica.Function) (count int) {
 	for ; count < 50; count++ {
-		if _, ok := f.TryLeaseReplica(load.Sync, nil); !ok {
+		if _, ok := f.TryLeaseReplica(loadreport.Sync, nil); !ok {
 			break
 		}
 	}
@@ -54,7 +54,7 @@ func TestAsyncCallsDoNotCountTowardsWarmupLimit(t *testing.T) {
 		s, f := newSet(t, newRecord(1, 1))
 		s.Apply(newRecord(1, 2, newReplica(1, ready)), defaultSpec())
 		for i := range 15 {
-			delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery)
+			delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", loadreport.Delivery)
 			if !ok {
 				t.Fatalf("delivery %d got no lease, want it exempt from the warm-up limit", i)
 			}

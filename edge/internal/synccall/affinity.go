@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -146,11 +146,11 @@ func usableReplicaByKey(f *replica.Function, key string) *replica.Replica {
 func tryLeaseWithoutWake(r *http.Request, info *httpapi.RequestInfo) (*replica.Lease, bool) {
 	f := info.Function
 	if bound := usableReplicaByKey(f, proxy.BoundReplica(r, f, info.Caller.ViaProxy())); bound != nil {
-		if lease, ok := f.TryLeaseNamedReplica(bound.Name, load.NonWaking); ok {
+		if lease, ok := f.TryLeaseNamedReplica(bound.Name, loadreport.NonWaking); ok {
 			return lease, true
 		}
 	}
-	return f.TryLeaseReplica(load.NonWaking, nil) // the nil filter excludes no replica
+	return f.TryLeaseReplica(loadreport.NonWaking, nil) // the nil filter excludes no replica
 }
 
 // leasePollInterval is the interval between attempts to lease a replica that is at its concurrency limit.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -17,7 +17,7 @@ import (
 // Browsers send a cookie only for URLs below its path, so the path must be the one that the browser sees.
 func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 	t.Parallel()
-	functions := replica.NewSet(load.NewTracker())
+	functions := replica.NewSet(loadreport.NewTracker())
 	functions.Apply(&wire.FunctionRecord{
 		Name: "web",
 		Replicas: []*wire.Replica{
@@ -47,7 +47,7 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 
 func TestFunctionsUnderOneHostHaveTheirOwnAffinityCookies(t *testing.T) {
 	t.Parallel()
-	functions := replica.NewSet(load.NewTracker())
+	functions := replica.NewSet(loadreport.NewTracker())
 	for _, c := range []struct{ name, host, want string }{
 		{"web", "shop.example.com", "slimfaas-replica"},
 		{"api", "shop.example.com/api", "slimfaas-replica-api"},

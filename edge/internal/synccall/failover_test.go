@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -24,7 +24,7 @@ func TestTimedOutDialIsRetriedAfterReplicaRecovered(t *testing.T) {
 		"the dial was refused":    {time.Minute, false, false},
 		"the deadline has passed": {-time.Second, true, false},
 	} {
-		for _, kind := range []load.Kind{load.Sync, load.NonWaking} {
+		for _, kind := range []loadreport.Kind{loadreport.Sync, loadreport.NonWaking} {
 			deadline := time.Now().Add(c.timeLeft)
 			lease, ok := synccall.WaitForLease(e.Calls, t.Context(), app, quota.Caller{}, kind, deadline, c.backlogFull)
 			if ok != c.wantLease {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -25,7 +25,7 @@ func TestWaitingPageNamesGroupHolderUnlessPrivate(t *testing.T) {
 	}{
 		{function.Public, false, "llm"}, {function.Private, true, "llm"}, {function.Private, false, "another function"},
 	} {
-		set, version := replica.NewSet(load.NewTracker()), &wire.Version{Epoch: 1, Seq: 1}
+		set, version := replica.NewSet(loadreport.NewTracker()), &wire.Version{Epoch: 1, Seq: 1}
 		set.Apply(&wire.FunctionRecord{Name: "llm", Version: version},
 			&function.Specification{DefaultVisibility: test.visibility})
 		set.Apply(&wire.FunctionRecord{Name: "speech", Version: version, GroupHolder: "llm"}, &function.Specification{})
@@ -51,7 +51,7 @@ func TestOnlyTheHolderIsRefusedAnotherMember(t *testing.T) {
 		{"192.0.2.1", "wait=0", true, "waiting for its turn"},
 		{"192.0.2.2", "wait=0", false, "waiting for its turn"},
 	} {
-		set := replica.NewSet(load.NewTracker())
+		set := replica.NewSet(loadreport.NewTracker())
 		set.Apply(&wire.FunctionRecord{
 			Name: "llm",
 			Replicas: []*wire.Replica{{

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -14,7 +14,7 @@ import (
 
 func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 	t.Parallel()
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	spec, problems := function.Parse("app", map[string]string{
 		"SlimFaas/NoWakeUserAgents": "UptimeRobot=200,Pinger=204,Bot",
 	})

@@ -20,7 +20,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
@@ -97,7 +97,7 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 func (h *Handler) ContinueCall(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call proxy.Call,
 ) {
-	h.forwardWithFailover(w, r, info, load.Sync, call)
+	h.forwardWithFailover(w, r, info, loadreport.Sync, call)
 }
 
 // shouldWake reports whether a request wakes its function and keeps it awake.
@@ -185,7 +185,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 	}
 	sessionAffinity := parseAffinity(r, info)
 	if lease, ok := sessionAffinity.leaseReplica(r.Context(), info, policy.maxWait); ok {
-		h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
+		h.forwardCall(w, r, info, lease, loadreport.Sync, policy.callTimeout, sessionAffinity)
 		return
 	}
 	info.Function.NoteWakingCall(info.Caller.Addr)
@@ -197,7 +197,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 	if waitTimes != (replica.WaitTimes{}) {
 		w.Header().Set("Server-Timing", waitTimes.ServerTiming())
 	}
-	h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
+	h.forwardCall(w, r, info, lease, loadreport.Sync, policy.callTimeout, sessionAffinity)
 }
 
 // acquire leases any replica that takes the request, and waits for one as long as the policy says.
@@ -374,13 +374,13 @@ func (h *Handler) serveWithoutWake(
 		writeAsleepResponse(w, r, info)
 		return
 	}
-	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil) // no session affinity
+	h.forwardCall(w, r, info, lease, loadreport.NonWaking, timeout, nil) // no session affinity
 }
 
 // forwardCall proxies the request, starting with the replica of firstLease.
 func (h *Handler) forwardCall(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo,
-	firstLease *replica.Lease, loadKind load.Kind, timeout time.Duration, sessionAffinity *affinity,
+	firstLease *replica.Lease, loadKind loadreport.Kind, timeout time.Duration, sessionAffinity *affinity,
 ) {
 	h.forwardWithFailover(w, r, info, loadKind, newProxyCall(r, info, time.Now(), firstLease, timeout, sessionAffinity))
 }
@@ -420,7 +420,7 @@ func newProxyCall(
 // forwardWithFailover proxies a call. If a replica fails before it has received any part of the request, the
 // call is retried on another replica.
 func (h *Handler) forwardWithFailover(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, loadKind load.Kind, call proxy.Call,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, loadKind loadreport.Kind, call proxy.Call,
 ) {
 	failoverDeadline := call.Start.Add(call.FailoverTimeout)
 	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
@@ -440,11 +440,11 @@ func (h *Handler) forwardWithFailover(
 // backlogFull reports that the call's own dial timed out. That counts even if other calls have connected since
 // and have lifted the replica's dial cap, because the replica was only busy.
 func (h *Handler) waitForLease(
-	ctx context.Context, f *replica.Function, caller quota.Caller, loadKind load.Kind, deadline time.Time,
+	ctx context.Context, f *replica.Function, caller quota.Caller, loadKind loadreport.Kind, deadline time.Time,
 	backlogFull bool,
 ) (*replica.Lease, bool) {
 	isBusy := backlogFull || f.HasFullAcceptBacklog()
-	if loadKind != load.Sync {
+	if loadKind != loadreport.Sync {
 		if !isBusy || !time.Now().Before(deadline) {
 			return nil, false
 		}
@@ -475,7 +475,7 @@ func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*r
 	deadline := time.Now().Add(nonWakingWaitTimeout)
 	for time.Now().Before(deadline) && notify.Sleep(ctx, nonWakingPollInterval) {
 		stillBusy := f.HasFullAcceptBacklog() || f.IsWarmingUp()
-		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok || !stillBusy {
+		if lease, ok := f.TryLeaseReplica(loadreport.NonWaking, nil); ok || !stillBusy {
 			return lease, ok
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -57,10 +57,10 @@ func (h *Handler) ServeTCP(
 		FailoverTimeout:   timeout,
 		StreamIdleTimeout: f.Spec().StreamIdleTimeout,
 		TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
-			return f.TryLeaseReplica(load.Sync, wasTried)
+			return f.TryLeaseReplica(loadreport.Sync, wasTried)
 		},
 		WaitForLease: func(backlogFull bool) (*replica.Lease, bool) {
-			return h.waitForLease(ctx, f, caller, load.Sync, start.Add(timeout), backlogFull)
+			return h.waitForLease(ctx, f, caller, loadreport.Sync, start.Add(timeout), backlogFull)
 		},
 	})
 	return describeTCPError(err, timeout)

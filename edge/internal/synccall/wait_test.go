@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -86,7 +86,7 @@ func TestNonWakingRequestWaitsForEndOfWarmup(t *testing.T) {
 	e, wake := startSleepingApp(t, false, &function.Specification{NoWakePaths: []string{""}})
 	wake()
 	f, _ := e.Functions.Get("app")
-	lease, ok := f.TryLeaseReplica(load.Sync, nil) // reaches the warm-up limit of one call
+	lease, ok := f.TryLeaseReplica(loadreport.Sync, nil) // reaches the warm-up limit of one call
 	if !ok {
 		t.Fatal("no replica")
 	}

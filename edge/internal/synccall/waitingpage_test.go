@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -22,7 +22,7 @@ import (
 
 func TestWaitingPage(t *testing.T) {
 	t.Parallel()
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	set.Apply(&wire.FunctionRecord{Name: "<f>", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
 	set.Apply(&wire.FunctionRecord{
 		Name:    "bad",
@@ -156,7 +156,7 @@ func TestWaitingPageReplacesErrorsAfterWake(t *testing.T) {
 		{6 * time.Second, http.StatusInternalServerError, "own response"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			set := replica.NewSet(load.NewTracker())
+			set := replica.NewSet(loadreport.NewTracker())
 			set.Apply(&wire.FunctionRecord{
 				Name:    "web",
 				Version: &wire.Version{Epoch: 1, Seq: 1},

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -28,7 +28,7 @@ func TestDrainReleasesHeldCalls(t *testing.T) {
 		{"no function", "app", true, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			set := replica.NewSet(load.NewTracker())
+			set := replica.NewSet(loadreport.NewTracker())
 			set.Apply(&wire.FunctionRecord{Name: "other"}, &function.Specification{})
 			set.Apply(&wire.FunctionRecord{
 				Name:              "app",

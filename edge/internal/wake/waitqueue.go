@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -187,7 +187,7 @@ func (wq *waitQueue) grantLeases() {
 	}
 	grantedCount := 0
 	for _, w := range wq.waiters {
-		lease, ok := wq.function.TryLeaseReplica(load.Sync, nil) // nil excludes no replica
+		lease, ok := wq.function.TryLeaseReplica(loadreport.Sync, nil) // nil excludes no replica
 		if !ok {
 			break
 		}

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -174,7 +174,7 @@ func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	if f.Load().Pending() > 0 {
 		return nil, false // pending requests go first
 	}
-	return f.TryLeaseReplica(load.Sync, nil) // nil excludes no replica
+	return f.TryLeaseReplica(loadreport.Sync, nil) // nil excludes no replica
 }
 
 // acquire implements Acquire and its variants.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -32,7 +32,7 @@ const (
 type fixture struct {
 	functions   *replica.Set
 	fn          *replica.Function
-	loadTracker *load.Tracker
+	loadTracker *loadreport.Tracker
 	waker       *wake.Waker
 	recordSeq   uint64
 
@@ -51,7 +51,7 @@ func newFixtureWithDialer(
 	t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *fixture {
 	t.Helper()
-	fx := &fixture{loadTracker: load.NewTracker(), startedAt: time.Now()}
+	fx := &fixture{loadTracker: loadreport.NewTracker(), startedAt: time.Now()}
 	fx.functions = replica.NewSet(fx.loadTracker)
 	fx.waker = wake.New(wake.Options{
 		EdgeName:              "edge-0",

@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/statusapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/wakeapi"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -54,7 +54,7 @@ type Fixture struct {
 //   - my.dotted has a dot in its name, which is not a namespace separator.
 func NewFixture(t testing.TB) *Fixture {
 	t.Helper()
-	fx := &Fixture{Functions: replica.NewSet(load.NewTracker())}
+	fx := &Fixture{Functions: replica.NewSet(loadreport.NewTracker())}
 	addFunction := fx.AddFunction
 	ready := &wire.Replica{Name: "r", Host: "10.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}
 	addFunction("fibonacci", function.Specification{PathsStartWithVisibility: []function.PathRule{

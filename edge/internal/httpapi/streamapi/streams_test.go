@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/streamapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
@@ -32,7 +32,7 @@ type streamFixture struct {
 }
 
 func newStreamFixture() *streamFixture {
-	fx := &streamFixture{Fixture: apitest.Fixture{Functions: replica.NewSet(load.NewTracker())}}
+	fx := &streamFixture{Fixture: apitest.Fixture{Functions: replica.NewSet(loadreport.NewTracker())}}
 	fx.API = httpapi.New(httpapi.Options{
 		Functions:     fx.Functions,
 		RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
@@ -56,7 +56,7 @@ func gatherSeries(t *testing.T, c *metrics.Collector) (series []string) {
 }
 
 func newCollector(functionCount int) *metrics.Collector {
-	set := replica.NewSet(load.NewTracker())
+	set := replica.NewSet(loadreport.NewTracker())
 	for i := range functionCount {
 		set.Apply(&wire.FunctionRecord{
 			Name:    fmt.Sprint("f", i),

@@ -1,11 +1,11 @@
-package load_test
+package loadreport_test
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -14,7 +14,7 @@ type annotations = map[string]string
 
 const idleTimeoutKey = "TimeoutSecondBeforeSetReplicasMin"
 
-func (fx *reporterFixture) configure(t *testing.T, name string, values annotations) *load.Function {
+func (fx *reporterFixture) configure(t *testing.T, name string, values annotations) *loadreport.Function {
 	t.Helper()
 	prefixed := annotations{"SlimFaas/Function": "true"}
 	for key, value := range values {
@@ -31,9 +31,9 @@ func (fx *reporterFixture) configure(t *testing.T, name string, values annotatio
 }
 
 // callSteadily makes 20 short calls a second, and returns the reports.
-func (fx *reporterFixture) callSteadily(f *load.Function, calls int) []*wire.LoadReport {
+func (fx *reporterFixture) callSteadily(f *loadreport.Function, calls int) []*wire.LoadReport {
 	for range calls {
-		call, _ := f.BeginCall(&load.Replica{}, load.Sync)
+		call, _ := f.BeginCall(&loadreport.Replica{}, loadreport.Sync)
 		time.Sleep(time.Millisecond)
 		call.End()
 		time.Sleep(49 * time.Millisecond)
@@ -102,19 +102,19 @@ func TestUrgentChangesInterruptSteadyTraffic(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		pause, callAge time.Duration
-		change         func(*load.Function, *load.Call)
+		change         func(*loadreport.Function, *loadreport.Call)
 	}{
 		"call near the idle timeout": {pause: 297 * time.Second},
-		"end of a reported call":     {callAge: time.Second, change: func(_ *load.Function, c *load.Call) { c.End() }},
-		"pending request":            {change: func(f *load.Function, _ *load.Call) { f.BeginPending() }},
-		"WebSocket": {change: func(_ *load.Function, c *load.Call) {
+		"end of a reported call":     {callAge: time.Second, change: func(_ *loadreport.Function, c *loadreport.Call) { c.End() }},
+		"pending request":            {change: func(f *loadreport.Function, _ *loadreport.Call) { f.BeginPending() }},
+		"WebSocket": {change: func(_ *loadreport.Function, c *loadreport.Call) {
 			c.MarkStreaming()
 			c.MarkStanding(false)
 		}},
-		"drain": {change: func(f *load.Function, _ *load.Call) {
+		"drain": {change: func(f *loadreport.Function, _ *loadreport.Call) {
 			f.Configure(&function.Specification{TimeoutSecondBeforeSetReplicasMin: 300}, true)
 		}},
-		"shortened timeout": {change: func(f *load.Function, _ *load.Call) {
+		"shortened timeout": {change: func(f *loadreport.Function, _ *loadreport.Call) {
 			f.Configure(&function.Specification{TimeoutSecondBeforeSetReplicasMin: 1}, false)
 		}},
 	} {
@@ -125,7 +125,7 @@ func TestUrgentChangesInterruptSteadyTraffic(t *testing.T) {
 				fx.callSteadily(f, 20)
 				time.Sleep(c.pause)
 				fx.bus.takeReports()
-				call, _ := f.BeginCall(&load.Replica{}, load.Sync)
+				call, _ := f.BeginCall(&loadreport.Replica{}, loadreport.Sync)
 				if c.change != nil {
 					time.Sleep(c.callAge)
 					fx.bus.takeReports()
@@ -148,7 +148,7 @@ func TestCallsToDrainingFunctionAreNeverSteady(t *testing.T) {
 		f := fx.configure(t, "f", annotations{idleTimeoutKey: "300"})
 		f.Configure(&function.Specification{TimeoutSecondBeforeSetReplicasMin: 300}, true)
 		fx.callSteadily(f, 20)
-		call, _ := f.BeginCall(&load.Replica{}, load.Sync)
+		call, _ := f.BeginCall(&loadreport.Replica{}, loadreport.Sync)
 		defer call.End()
 		if got := fx.bus.takeReports(); len(got) != 1 || got[0].Functions[0].InFlight != 1 {
 			t.Errorf("got %v, want one immediate report of the call", got)

@@ -1,10 +1,10 @@
-// Package load counts the work in progress on this edge and reports it to the scalers, which scale functions
+// Package loadreport counts the work in progress on this edge and reports it to the scalers, which scale functions
 // by it.
 //
 // For each function it counts sync calls, open streams, pending requests (those waiting for a replica) and
 // deliveries (async attempts and event calls), as well as the total number and duration of calls. It also
 // counts the open calls on each replica. Counting takes a few atomic additions, and functions share no lock.
-package load
+package loadreport
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package load_test
+package loadreport_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/health"
-	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -40,7 +40,7 @@ func (b *fakeBus) takeReports() []*wire.LoadReport {
 }
 
 type reporterFixture struct {
-	tracker  *load.Tracker
+	tracker  *loadreport.Tracker
 	bus      *fakeBus
 	epoch    uint64
 	draining map[string][]*wire.DrainReport
@@ -48,8 +48,8 @@ type reporterFixture struct {
 
 func (fx *reporterFixture) Epoch() uint64 { return fx.epoch }
 
-func (fx *reporterFixture) ReplicaReport(name string) load.ReplicaReport {
-	return load.ReplicaReport{Draining: fx.draining[name]}
+func (fx *reporterFixture) ReplicaReport(name string) loadreport.ReplicaReport {
+	return loadreport.ReplicaReport{Draining: fx.draining[name]}
 }
 
 func (fx *reporterFixture) HasDrainingOrRefusing(name string) bool { return len(fx.draining[name]) > 0 }
@@ -62,12 +62,12 @@ func (*reporterFixture) RecentCalls(string, time.Time) health.RecentCalls {
 // bubble.
 func startReporter(t *testing.T) *reporterFixture {
 	fx := &reporterFixture{
-		tracker:  load.NewTracker(),
+		tracker:  loadreport.NewTracker(),
 		bus:      &fakeBus{},
 		epoch:    7,
 		draining: map[string][]*wire.DrainReport{},
 	}
-	r := &load.Reporter{
+	r := &loadreport.Reporter{
 		Tracker:     fx.tracker,
 		EdgeName:    "edge-0",
 		Incarnation: "i",
@@ -90,14 +90,14 @@ func TestReports(t *testing.T) {
 	t.Run("becoming active or idle is reported immediately, other changes later", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
-			f, r := fx.tracker.Function("fib"), &load.Replica{}
-			a, _ := f.BeginCall(r, load.Sync)
+			f, r := fx.tracker.Function("fib"), &loadreport.Replica{}
+			a, _ := f.BeginCall(r, loadreport.Sync)
 			got := fx.bus.takeReports()
 			if len(got) != 1 || got[0].Full || got[0].Functions[0].InFlight != 1 || got[0].Functions[0].ActiveBefore {
 				t.Fatalf("after the first call: %v", got)
 			}
 			time.Sleep(100 * time.Millisecond)
-			b, openCalls := f.BeginCall(r, load.Sync)
+			b, openCalls := f.BeginCall(r, loadreport.Sync)
 			if openCalls != 2 {
 				t.Errorf("open calls after the second BeginCall() = %d, want 2", openCalls)
 			}
@@ -128,7 +128,7 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			fx.tracker.Function("never")
-			c, _ := fx.tracker.Function("fib").BeginCall(&load.Replica{}, load.Delivery)
+			c, _ := fx.tracker.Function("fib").BeginCall(&loadreport.Replica{}, loadreport.Delivery)
 			c.End()
 			time.Sleep(1500 * time.Millisecond)
 			fx.bus.takeReports()
@@ -150,11 +150,11 @@ func TestReports(t *testing.T) {
 	t.Run("short calls between two reports are activity", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
-			f, r := fx.tracker.Function("fib"), &load.Replica{}
-			longCall, _ := f.BeginCall(r, load.Sync)
+			f, r := fx.tracker.Function("fib"), &loadreport.Replica{}
+			longCall, _ := f.BeginCall(r, loadreport.Sync)
 			time.Sleep(1100 * time.Millisecond)
 			fx.bus.takeReports()
-			c, _ := f.BeginCall(r, load.Sync)
+			c, _ := f.BeginCall(r, loadreport.Sync)
 			c.End()
 			time.Sleep(time.Second)
 			if got := fx.bus.takeReports(); len(got) != 1 || !got[0].Functions[0].ActiveBefore {
@@ -166,9 +166,9 @@ func TestReports(t *testing.T) {
 	t.Run("the end of a draining replica's last call is reported immediately", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
-			f, r, other := fx.tracker.Function("fib"), &load.Replica{}, &load.Replica{}
-			callOnOtherReplica, _ := f.BeginCall(other, load.Sync)
-			c, _ := f.BeginCall(r, load.Sync)
+			f, r, other := fx.tracker.Function("fib"), &loadreport.Replica{}, &loadreport.Replica{}
+			callOnOtherReplica, _ := f.BeginCall(other, loadreport.Sync)
+			c, _ := f.BeginCall(r, loadreport.Sync)
 			time.Sleep(1100 * time.Millisecond)
 			fx.bus.takeReports()
 			r.SetDraining(true)
@@ -226,9 +226,9 @@ func TestReports(t *testing.T) {
 	t.Run("flapping is reported at most every ten milliseconds", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
-			f, r := fx.tracker.Function("fib"), &load.Replica{}
+			f, r := fx.tracker.Function("fib"), &loadreport.Replica{}
 			for range 1000 {
-				c, _ := f.BeginCall(r, load.Sync)
+				c, _ := f.BeginCall(r, loadreport.Sync)
 				time.Sleep(100 * time.Microsecond)
 				c.End()
 			}
