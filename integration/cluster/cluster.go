@@ -1,4 +1,4 @@
-// Package cluster runs a SlimFaas stack of real processes for a test, and lets the test kill, pause and query
+// Package peers runs a SlimFaas stack of real processes for a test, and lets the test kill, pause and query
 // them. A stack consists of edges (the proxies), scalers, queue nodes and the replicas of its functions.
 //
 // The stack is started by bin/local, the local supervisor. The package uses only what a user of the local

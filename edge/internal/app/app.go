@@ -13,13 +13,13 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
-	"github.com/slimfaas/slimfaas/edge/internal/cluster"
 	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
+	"github.com/slimfaas/slimfaas/edge/internal/peers"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
@@ -72,7 +72,7 @@ type App struct {
 	functionTable *functiontable.Table
 	tableFollower *functiontable.Follower
 	edgeRoster    *events.Roster
-	clusterEdge   *cluster.Edge
+	clusterEdge   *peers.Edge
 
 	// Accepting requests.
 	servers       servers

@@ -1,13 +1,13 @@
 package app
 
 import (
-	"github.com/slimfaas/slimfaas/edge/internal/cluster"
+	"github.com/slimfaas/slimfaas/edge/internal/peers"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (a *App) newClusterEdge() *cluster.Edge {
-	return &cluster.Edge{
+func (a *App) newClusterEdge() *peers.Edge {
+	return &peers.Edge{
 		Name:           a.options.Name,
 		Bus:            a.bus,
 		Roster:         a.edgeRoster,
@@ -16,7 +16,7 @@ func (a *App) newClusterEdge() *cluster.Edge {
 		LoadTracker:    a.loadTracker,
 		RecentAttempts: a.recentAttempts,
 		EventPublisher: a.eventPublisher,
-		Status: cluster.StatusSources{
+		Status: peers.StatusSources{
 			Access:        a.accessSettings(),
 			TLSFiles:      a.files.tls,
 			PublicCert:    a.files.publicCert,

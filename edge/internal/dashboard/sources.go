@@ -14,7 +14,7 @@ type FunctionTable interface {
 	Synced() bool
 }
 
-// Edge is this edge, which reaches the others over the bus. *cluster.Edge implements it.
+// Edge is this edge, which reaches the others over the bus. *peers.Edge implements it.
 type Edge interface {
 	// TableDigest returns the summary of this edge's function table, which includes the name of the leading scaler.
 	TableDigest() *wire.TableDigest

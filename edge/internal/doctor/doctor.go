@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/cluster"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/peers"
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
@@ -43,7 +43,7 @@ type HealthChecker interface {
 
 // Doctor examines the installation that an edge belongs to. All fields but Projects are required.
 type Doctor struct {
-	Edge          *cluster.Edge
+	Edge          *peers.Edge
 	HealthChecker HealthChecker
 	Functions     *replica.Set
 	Queue         *queueclient.Client

@@ -1,4 +1,4 @@
-// Package cluster runs a real Kubernetes cluster on this machine for end-to-end tests.
+// Package peers runs a real Kubernetes cluster on this machine for end-to-end tests.
 //
 // Its components are etcd, the API server, the controller manager, the scheduler, the kubelet, containerd,
 // kube-proxy, cluster DNS, an in-memory image registry and, optionally, kwok for simulated nodes. They are

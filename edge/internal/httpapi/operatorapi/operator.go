@@ -62,7 +62,7 @@ type Bus interface {
 	Request(ctx context.Context, subject string, m proto.Message) ([]byte, error)
 }
 
-// Edge is this edge, which also asks the others for what only they know. *cluster.Edge implements it.
+// Edge is this edge, which also asks the others for what only they know. *peers.Edge implements it.
 type Edge interface {
 	// TableDigest returns the summary of this edge's function table: its version and the leading scaler.
 	TableDigest() *wire.TableDigest

@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"google.golang.org/protobuf/proto"

@@ -1,6 +1,6 @@
-// Package cluster is an edge's side of the exchanges on the bus. It asks the other edges for what only they know, such
+// Package peers is an edge's side of the exchanges on the bus. It asks the other edges for what only they know, such
 // as their load and their recent attempts, and responds to their requests.
-package cluster
+package peers
 
 import (
 	"log/slog"
