@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
+	"github.com/slimfaas/slimfaas/edge/internal/access/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/route"

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/apikey"
+	"github.com/slimfaas/slimfaas/edge/internal/access/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
 	"github.com/slimfaas/slimfaas/shared/function"
