@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/app"
-	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/program/settings"
 )

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
@@ -32,7 +33,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
-	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/busclient"

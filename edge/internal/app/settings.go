@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
-	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/timescale"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"

@@ -9,12 +9,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
-	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/busclient"
 	"github.com/slimfaas/slimfaas/shared/functiontable"

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
-	"github.com/slimfaas/slimfaas/edge/internal/trustedproxy"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
