@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/slimfaas/slimfaas/edge/internal/deadpeer"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/deadpeer"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/api/stats"
 	"github.com/slimfaas/slimfaas/shared/program/gctuning"
