@@ -1,6 +1,6 @@
 package app
 
-import "github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+import "github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 
 func (a *App) newAddressGuard() *staleaddr.Guard {
 	return staleaddr.New(staleaddr.Options{

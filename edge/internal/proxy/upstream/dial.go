@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
-	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 )
 
 // http2Pool holds the HTTP/2 connections to replicas. It lends each to one client connection at a time, for as long

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/staleaddr"
+	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
 
