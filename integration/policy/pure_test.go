@@ -13,7 +13,7 @@ import (
 // purePackages take values and return values: they do no I/O, read no clock and use no third-party code (ADR 2).
 var purePackages = []string{
 	"edge/internal/access", "edge/internal/health", "edge/internal/limit/bodyrate", "edge/internal/proxy/header",
-	"edge/internal/route/...", "edge/internal/worker/protocol",
+	"edge/internal/route", "edge/internal/route/validate", "edge/internal/worker/protocol",
 	"queue/internal/dispatch/slots", "queue/internal/fsm/...", "queue/internal/priority", "queue/internal/raftcmd",
 	"queue/internal/overdue", "queue/internal/raftnode/admission",
 	"scaler/internal/decide/...", "scaler/internal/dockeragent/names", "scaler/internal/dockeragent/plan",

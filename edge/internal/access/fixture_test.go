@@ -24,7 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/ports"
-	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
+	"github.com/slimfaas/slimfaas/edge/internal/route/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/synccall"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/httpserver"

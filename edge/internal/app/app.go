@@ -28,7 +28,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
-	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
+	"github.com/slimfaas/slimfaas/edge/internal/route/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/reservedhosts"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/route/reservedhosts"
 )
 
 func TestOwnRoutesByHost(t *testing.T) {
