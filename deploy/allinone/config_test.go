@@ -95,7 +95,7 @@ func TestDockerHostUsesMountedSocket(t *testing.T) {
 // An alias is the .NET-style name of a setting, such as SlimData__Directory. docs/configuration.md is
 // generated from the settings of all SlimFaas programs, so it lists every alias that they read.
 func TestSettingsThatOtherProgramsReadAreNotWarnedAbout(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/configuration.md")
+	text, err := os.ReadFile("../../docs/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
