@@ -72,7 +72,7 @@ ARG VERSION=dev
 # A cached golang image may be older than go.work requires; Go then downloads the right toolchain.
 ENV CGO_ENABLED=0 GOFLAGS=-trimpath GOTOOLCHAIN=auto
 RUN mkdir -p /out/bin && ln -s /allinone /out/bin/wget && go build -ldflags "-s -w -X github.com/slimfaas/slimfaas/shared/telemetry.Version=$VERSION" -o /out/ \
-    ./edge ./queue ./scaler ./deploy/allinone ./deploy/local/demo-function
+    ./edge ./queue ./scaler ./deploy/allinone ./deploy/demo-function
 
 FROM edge-settings AS edge
 COPY --from=build /src/LICENSE /out/edge /

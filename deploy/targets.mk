@@ -8,7 +8,7 @@ package_queue := ./queue
 package_scaler := ./scaler
 package_local := ./deploy/local
 package_allinone := ./deploy/allinone
-package_demo-function := ./deploy/local/demo-function
+package_demo-function := ./deploy/demo-function
 
 # PLATFORM=linux/arm64 cross-compiles into a separate directory. By default the programs are for this machine.
 PLATFORM ?=

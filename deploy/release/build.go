@@ -20,7 +20,7 @@ type target struct {
 const cliPackage = "./deploy/slimfaas"
 
 // imagePackages are the programs that deploy/Dockerfile copies into images.
-var imagePackages = []string{"./edge", "./queue", "./scaler", "./deploy/allinone", "./deploy/local/demo-function"}
+var imagePackages = []string{"./edge", "./queue", "./scaler", "./deploy/allinone", "./deploy/demo-function"}
 
 // targets are the platforms of a release. Container images exist only for Linux.
 var targets = []target{

@@ -41,7 +41,7 @@ func testMain(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	binDir = dir
-	for binary, source := range map[string]string{"local": "local", "demo-function": "local/demo-function"} {
+	for binary, source := range map[string]string{"local": "local", "demo-function": "demo-function"} {
 		if err := installProgram(binary, "../../../../deploy/"+source); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
