@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // requirePrograms skips the test unless the programs are installed. Each is given as "name", or as

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // maxBodyBytes is the request body limit for functions without a MaxBodySize annotation.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // nullableFields are the response fields that may be null. Each is a single optional value or the time of

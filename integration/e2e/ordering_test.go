@@ -7,9 +7,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/shared/api/streams"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // nodeUsage is what a queue node uses, in bytes. memory is resident and excludes mapped files.

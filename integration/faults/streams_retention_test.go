@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // TestStreamRetention lets messages leave their streams, by length and by age, before the subscribers have them. The

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // eventReportLine is one line of the report that a publisher can ask for.

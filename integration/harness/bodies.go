@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // RandomBody describes a reproducible pseudo-random request body of Size bytes. Key is a label that

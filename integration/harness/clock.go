@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // ClockShift is how far ahead of the real time a queue node's clock runs in the clock skew tests.

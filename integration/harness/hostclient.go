@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // HostClient sends requests to the first edge under one host name. With a dotted name, it is an external caller.

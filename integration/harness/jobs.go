@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // RunStatus is the state of a run (one execution of a job), as returned by /job/{name}/{id}.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // CallerPool keeps a given number of calls in flight. Each of its callers starts a new call as soon as the

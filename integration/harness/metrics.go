@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // QueueNodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // ScalingExplanation is the response of /explain, which says why a function has its current number of

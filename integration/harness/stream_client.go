@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // StreamTimeout bounds the waits in stream tests, none of which checks timing.

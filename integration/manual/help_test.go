@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // printHelp runs a command line in an empty directory, and checks that it prints only to standard output, succeeds and

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // TestTimingIdleStack measures what three queue nodes, two scalers, an edge and their supervisor use while 20

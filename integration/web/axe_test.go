@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // axeViolation is an accessibility rule of axe-core and the elements that break it.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // testShowsAllEdges checks that each edge's dashboard counts the calls in flight on both edges.

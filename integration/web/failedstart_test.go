@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // testFailedStart checks that a function that cannot start does not look healthy once it sleeps.

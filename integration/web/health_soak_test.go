@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // jsRecordHeadlines records every headline that the dashboard shows from now on, however briefly.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/nginx"
 	"github.com/slimfaas/slimfaas/integration/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // attackPage sends requests that web pages must not be allowed to make, and reports what it could read.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/install"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 // The command of a function under `slimfaas up` is `docker run`, and its container does not end with the client.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
 const repositoryRoot = "../../.."
