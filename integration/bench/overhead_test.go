@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/figures"
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/integration/proxies"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"

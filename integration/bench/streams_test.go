@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/figures"
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // subscriberManifest declares a subscriber with the limits of the function "reads". Its arguments are the name, the

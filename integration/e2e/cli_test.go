@@ -3,8 +3,8 @@ package e2e
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // testCLICommands runs each slimfaas command against a stack that has the function "library" and the job

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // otherDataBytes is an upper bound on what the other subtests of TestData leave in the store.

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // All paths under a function's own host name go to the function, including those of SlimFaas's API, and its

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Spellings of the three parts of a path: the route, the function name and the remainder. The first of each

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {

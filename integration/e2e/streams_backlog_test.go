@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // publishMany publishes count messages, which must be a multiple of 10.

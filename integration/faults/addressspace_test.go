@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestQueueStartsWithLimitedAddressSpace(t *testing.T) {

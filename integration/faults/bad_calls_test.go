@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Healthy calls and stream messages all succeed on a Node.js server, among others that crash it, get no response or

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/docpage"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Each round flips one bit in a node's files and follows the printed advice. No wrong byte may be delivered, and no bad

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/child"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/testnet"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )

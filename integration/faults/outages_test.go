@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // TestWhatKeepsWorkingInEachOutage follows the table of failures in docs/concepts/how-it-works.md.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/dialin"
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // outage is the time from a kill that can cut attempts until the process is back.

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/figures"
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // nodeUsage is what a queue node uses, in bytes. memory is resident and excludes mapped files.

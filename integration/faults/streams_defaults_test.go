@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // TestStreamAtItsDefaultLimitsLosesNothing publishes more than 100,000 small messages for a subscriber that takes none,

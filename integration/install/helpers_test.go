@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestDoctorReportsCrashedHelpersAndDaemons(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // gracefulApp is a Node server, or a background worker if its argument is "worker", that takes a moment after

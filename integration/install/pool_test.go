@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // On SIGTERM, PostgreSQL waits for its clients. If the pool's idle connection were still open then, it would be killed.

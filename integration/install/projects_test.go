@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // withEnv returns a machine whose commands have further variables.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // It takes eleven minutes, because calls may wait ten for a group or a drain.

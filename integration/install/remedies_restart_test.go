@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // failsOnDemand declares a function that starts only while its checkout has no file named fail.

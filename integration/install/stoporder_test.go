@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Each setup has the program "server", which saves to Redis half a second after its stop signal.

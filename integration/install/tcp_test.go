@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // These tests connect real clients, unchanged and without retries, to real servers that are asleep.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // awakeFunctions returns the sorted names of the functions that are not asleep, separated by spaces.

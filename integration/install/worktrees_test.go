@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // checkoutManifest describes an application whose parts print the file `who`, and record their SLIMFAAS_URL.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // TestGeneratedClientReadsAsyncResult validates the document against the official JSON Schema of OpenAPI 3.1,

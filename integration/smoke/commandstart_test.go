@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Every command and every process of a local stack pays for the initialization of all packages in the executable.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

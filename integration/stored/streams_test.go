@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // Names of the streams in a fixture. See streamAnnotations for their subscribers.

@@ -5,7 +5,7 @@ package timing
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

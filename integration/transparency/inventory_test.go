@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // requestPath lists the directories, with their subdirectories, and the files that a sync request passes through.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // stalledReadersScenario has an edge of its own, so that no other scenario counts towards its memory.

@@ -3,7 +3,7 @@ package upgrade
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

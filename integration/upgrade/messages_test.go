@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/dialin"
-	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
 // messageLoad publishes to a stream during an upgrade. Its subscribers are a function, a worker, and a function that is
