@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/history"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

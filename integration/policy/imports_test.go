@@ -61,7 +61,7 @@ var allowedImporters = map[string][]string{
 		"shared/wire/wireconnect", "shared/queueclient", "queue/internal/rpc", "queue/internal/operate",
 		"scaler/internal/rpc",
 	},
-	"github.com/anishathalye/porcupine":  {"integration/history"},
+	"github.com/anishathalye/porcupine":  {"integration/internal/history"},
 	"github.com/caarlos0/env":            {"shared/program/settings"},
 	"github.com/compose-spec/compose-go": {"deploy/internal/cli/validate"},
 	"github.com/containerd/errdefs":      {"scaler/internal/dockeragent/..."},

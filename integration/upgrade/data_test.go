@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/history"
 )
 
 // Our edges read values in batches while the queue's leadership moves between nodes of both commits.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/history"
 )
 
 // upgradeLoad generates client traffic during an upgrade: async calls, sync calls to an awake function and to

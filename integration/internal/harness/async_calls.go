@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/history"
 )
 
 // CallStatus is the status of an async call, as returned by /async-calls and, for calls that failed

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/history"
+	"github.com/slimfaas/slimfaas/integration/internal/history"
 )
 
 // ReadValuesAtOnce reads values of /data/sets concurrently, so that the edge sends them to the queue in batches. It
