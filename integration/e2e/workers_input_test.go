@@ -12,7 +12,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 

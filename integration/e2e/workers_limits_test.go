@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/testnet"
 	"github.com/slimfaas/slimfaas/shared/testkit"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/dialin"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 )
 
 // rejectingApp rejects every POST until its directory contains a file named "fixed".

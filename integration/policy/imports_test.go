@@ -69,7 +69,7 @@ var allowedImporters = map[string][]string{
 	"github.com/git-pkgs/gitignore":      {"deploy/internal/filewatch"},
 	"github.com/go-logr/logr":            {"edge/internal/telemetry/tracing"},
 	"github.com/gorilla/websocket": {
-		"edge/internal/worker", "deploy/demo-function", "integration/dialin", "integration/internal/harness",
+		"edge/internal/worker", "deploy/demo-function", "integration/internal/dialin", "integration/internal/harness",
 		"integration/bench/echo", "integration/internal/tally",
 	},
 	"github.com/hashicorp/go-msgpack":  {"queue/internal/raftnode/transport"},

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 )
 
 // DepartedNames returns, sorted, the function names that no longer have a worker. A worker is a process that
