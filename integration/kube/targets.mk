@@ -28,7 +28,7 @@ kube-packages: bin/kubecluster
 bin/kubecluster: FORCE
 	@cd integration/kube && go build -o $(root)/bin/kubecluster ./cmd/kubecluster
 kube-test-programs:
-	@cd integration && go build -o $(root)/bin/recorder ./recorder
+	@cd integration && go build -o $(root)/bin/recorder ./internal/recorder
 	@cd integration/kube && go build -o $(root)/bin/ ./cmd/tier ./cmd/origin
 # BASE=REF adds the images of that commit, for the test of an upgrade.
 kube_base_images = $(if $(BASE),$(foreach p,edge queue scaler,-image slimfaas/$(p):base=$(base_dir)/$(p)))

@@ -40,7 +40,7 @@ func (b RandomBody) Text() string {
 }
 
 // Digest returns the SHA-256 and length of the body, in the format in which the test function
-// (integration/recorder) logs the bodies that it receives.
+// (integration/internal/recorder) logs the bodies that it receives.
 func (b RandomBody) Digest() string {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, b.Reader())

@@ -2,7 +2,7 @@
 //
 // A typical test describes its functions (the services behind the proxy) with [Function], starts SlimFaas as
 // real processes with package peers, and sends requests through an edge (the proxy). Most functions run the
-// recorder (integration/recorder), which writes every request to a file; [Records] reads those files, so the
+// recorder (integration/internal/recorder), which writes every request to a file; [Records] reads those files, so the
 // test can check what each function really received.
 //
 // [AsyncClient], [DataClient], [JobClient] and [WorkerCluster] wrap parts of the HTTP API, and [CLI] and

@@ -22,7 +22,7 @@ func Main(m *testing.M) {
 		os.Exit(1)
 	}
 	RecorderPath = filepath.Join(dir, "recorder")
-	if err := testkit.Build(RecorderPath, "github.com/slimfaas/slimfaas/integration/recorder"); err != nil {
+	if err := testkit.Build(RecorderPath, "github.com/slimfaas/slimfaas/integration/internal/recorder"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

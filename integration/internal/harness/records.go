@@ -14,7 +14,7 @@ import (
 )
 
 // Function describes one function (a service behind SlimFaas) in a test's manifest. By default it runs the
-// recorder (integration/recorder), an HTTP server that logs every request to a file.
+// recorder (integration/internal/recorder), an HTTP server that logs every request to a file.
 type Function struct {
 	Name            string
 	Annotations     map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
