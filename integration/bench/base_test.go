@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 )
 
 // binDirsByContender returns the binary directories of the two builds to compare: the build under test, for

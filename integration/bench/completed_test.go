@@ -21,8 +21,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

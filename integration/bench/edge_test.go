@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 )
 
 // The names of the contenders, the systems that the edge benchmarks compare. All of them serve the same

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 )
 
 var queuedCalls = flag.Int64("waiting", 1_000_000, "calls that wait while memory is compared with that of -against")

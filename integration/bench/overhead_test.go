@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/integration/proxies"
 	"github.com/slimfaas/slimfaas/shared/util/notify"

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
 
