@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 )
 
 var (

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 )
 
 // scalingCase is a row of TestBenchEdgeScaling.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 )
 
 // trafficRow is one kind of traffic that applications have.

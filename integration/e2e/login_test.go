@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/docpage"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/integration/internal/nginx"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

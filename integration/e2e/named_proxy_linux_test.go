@@ -17,8 +17,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/integration/internal/testnet"
-	"github.com/slimfaas/slimfaas/integration/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

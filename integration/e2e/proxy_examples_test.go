@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/internal/docpage"
 	"github.com/slimfaas/slimfaas/integration/internal/nginx"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 )
 
 // proxyExample describes how to run one example from deploy/proxies or the manual in front of an edge.

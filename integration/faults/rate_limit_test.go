@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

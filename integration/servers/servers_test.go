@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
-	"github.com/slimfaas/slimfaas/integration/proxies"
+	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
