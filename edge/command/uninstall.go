@@ -151,7 +151,9 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 
 // readWakeProgress reports how many functions are awake, according to a queue node's copy of the function
 // table. It also returns the routed Services.
-func readWakeProgress(ctx context.Context, queue *queueclient.Client) (override.Progress, []*wire.RoutedService, error) {
+func readWakeProgress(
+	ctx context.Context, queue *queueclient.Client,
+) (override.Progress, []*wire.RoutedService, error) {
 	var services []*wire.RoutedService
 	var records []*wire.FunctionRecord
 	scalerHasPublished := false

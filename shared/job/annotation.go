@@ -38,7 +38,8 @@ func IsJob(annotations map[string]string) bool {
 func (c Configuration) WithAnnotations(annotations map[string]string) (Configuration, []error) {
 	var errs []error
 	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
-	c.ImagesWhitelist = userinput.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil /* isSingleItem */)
+	images := cmp.Or(annotations[AnnotationImagesWhitelist], c.Image)
+	c.ImagesWhitelist = userinput.SplitList(images, nil /* isSingleItem */)
 	c.DependsOn = userinput.SplitList(annotations[AnnotationDependsOn], nil /* isSingleItem */)
 	c.Visibility = Visibility(strings.TrimSpace(annotations[AnnotationVisibility]))
 	c.JobCallbackFunction = strings.TrimSpace(annotations[AnnotationCallbackFunction])

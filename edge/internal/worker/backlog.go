@@ -101,7 +101,9 @@ func (ca *call) queueEvent(body []byte, size int64) {
 	if c.unresponsive.Load() {
 		ca.respondWithStatus(storedrequest.StatusEventQueued)
 	}
-	queuedResponseTimer := time.AfterFunc(eventWriteTimeout, func() { ca.respondWithStatus(storedrequest.StatusEventQueued) })
+	queuedResponseTimer := time.AfterFunc(eventWriteTimeout, func() {
+		ca.respondWithStatus(storedrequest.StatusEventQueued)
+	})
 	c.writer.send(outgoingMessage{
 		messageType:        websocket.TextMessage,
 		payload:            ca.messagePrefix,

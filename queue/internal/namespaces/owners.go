@@ -131,7 +131,9 @@ func isWorkload(record *wire.FunctionRecord) bool {
 
 // hasWorkloadOrJob reports whether the leading scaler publishes a workload or a job of the namespace.
 func (v *view) hasWorkloadOrJob(namespace string) bool {
-	isItsWorkload := func(e *functiontable.Entry) bool { return isWorkload(e.Record) && e.Record.GetNamespace() == namespace }
+	isItsWorkload := func(e *functiontable.Entry) bool {
+		return isWorkload(e.Record) && e.Record.GetNamespace() == namespace
+	}
 	isItsJob := func(config *wire.JobConfiguration) bool { return config.GetNamespace() == namespace }
 	return slices.ContainsFunc(v.records, isItsWorkload) || slices.ContainsFunc(v.jobs.Config().GetJobs(), isItsJob)
 }

@@ -57,7 +57,8 @@ func (p *Publisher) BeginTerm(epoch uint64) {
 	p.epoch = epoch
 	p.seq = 0
 	// The scaler only serves the records, so the table need not decode their specifications.
-	p.table, p.records, p.deletedAt = functiontable.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	p.table = functiontable.NewWithoutSpecs()
+	p.records, p.deletedAt = map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 }
 
 // MarkComplete lets other programs pull the term's table. They drop every function that a pull does not list.

@@ -148,7 +148,9 @@ func newRecord(name string, wanted int32) *wire.FunctionRecord {
 }
 
 // pull copies everything newer than a version into a table, as a receiver does.
-func pull(t *testing.T, p *publisher.Publisher, receiver *functiontable.Table, since *wire.Version) (*wire.TableDigest, bool) {
+func pull(
+	t *testing.T, p *publisher.Publisher, receiver *functiontable.Table, since *wire.Version,
+) (*wire.TableDigest, bool) {
 	t.Helper()
 	pages, err := p.Pages(since)
 	if err != nil {

@@ -53,7 +53,8 @@ func runHealthCommand(ctx context.Context, manager *process.Manager, spec proces
 	case <-p.Done():
 	case <-ctx.Done():
 		p.Stop(ctx.Done())
-		return fmt.Errorf("health.command did not finish within %s (health.timeoutSeconds)", userinput.FormatDuration(timeout))
+		return fmt.Errorf("health.command did not finish within %s (health.timeoutSeconds)",
+			userinput.FormatDuration(timeout))
 	}
 	if !p.Failed() {
 		return nil

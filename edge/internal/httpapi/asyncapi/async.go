@@ -158,7 +158,9 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
-func (a Routes) writeAccepted(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call storedrequest.Receipt) {
+func (a Routes) writeAccepted(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call storedrequest.Receipt,
+) {
 	w.Header()[storedrequest.HeaderCallID] = []string{call.ID}
 	w.Header().Set("Cache-Control", "no-store") // a cache in front would acknowledge later calls without storing them
 	httpapi.ConfirmOrderingKey(w, r)

@@ -48,7 +48,8 @@ func (d Routes) putFile(
 // streamUpload forwards a file to the queue while it is being received. mustCloseConn is true if the connection
 // is to be closed even after a complete upload.
 func (d Routes) streamUpload(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.DataRequest, body *storedrequest.BodyStream,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo,
+	request *wire.DataRequest, body *storedrequest.BodyStream,
 	mustCloseConn bool,
 ) {
 	if !d.checkUploadWouldFit(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {

@@ -44,7 +44,8 @@ type Routes struct {
 
 // Register registers /publish-event.
 func Register(api *httpapi.API, routes Routes) {
-	api.SetBodyLimit(route.PublishEvent, storedrequest.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"})
+	api.SetBodyLimit(route.PublishEvent,
+		storedrequest.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"})
 	api.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		if !api.FunctionTable.Synced() {
 			httpapi.RefuseFunctionTableNotSynced(w)

@@ -55,7 +55,9 @@ func reportKey(w http.ResponseWriter, outcome string, parseErr error) {
 
 // warnAboutCallOptions names the options of async calls that a publisher has set.
 func warnAboutCallOptions(w http.ResponseWriter, header http.Header) {
-	for _, name := range [...]string{storedrequest.HeaderDelay, storedrequest.HeaderMaxAge, storedrequest.HeaderKeepResult} {
+	for _, name := range [...]string{
+		storedrequest.HeaderDelay, storedrequest.HeaderMaxAge, storedrequest.HeaderKeepResult,
+	} {
 		if header[name] != nil {
 			httpapi.AddWarning(w, "%s is ignored: it applies to async calls, not to stream messages",
 				strings.Replace(name, "Slimfaas", "SlimFaas", 1))

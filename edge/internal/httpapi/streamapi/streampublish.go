@@ -67,7 +67,8 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	if r.Header[storedrequest.HeaderIdempotencyKey] != nil { // internal and external publishers have separate keys
 		s.api.FindLocalProcess(r, info)
 	}
-	mayBeReplica := info.Caller.MayBeLocalProcess() || functions.TrackPublisher(info.Caller.Addr, httpserver.ConnOpenedAt(r))
+	mayBeReplica := info.Caller.MayBeLocalProcess() ||
+		functions.TrackPublisher(info.Caller.Addr, httpserver.ConnOpenedAt(r))
 	if mayBeReplica && dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}
@@ -118,7 +119,8 @@ func refuseMessageBody(w http.ResponseWriter, r *http.Request, info *httpapi.Req
 // publishLargeBody uploads a body in parts and then publishes it. A dry run comes first, so that a caller without
 // access cannot make the queue store parts.
 func (s *Routes) publishLargeBody(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, caller *wire.StreamCaller, body *storedrequest.BodyStream,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo,
+	caller *wire.StreamCaller, body *storedrequest.BodyStream,
 ) {
 	defer body.ClearReadDeadline()
 	connection := w.Header()["Connection"]
