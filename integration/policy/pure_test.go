@@ -20,7 +20,7 @@ var purePackages = []string{
 	"scaler/internal/dockeragent/compose", "scaler/internal/drain", "scaler/internal/restart",
 	"shared/function", "shared/util/histogram", "scaler/agent/crashloop", "shared/api/portview", "shared/util/printable",
 	"shared/util/cron", "shared/util/digest", "shared/environment", "shared/util/spelling", "shared/util/lazyregexp",
-	"shared/util/userinput",
+	"shared/util/userinput", "shared/util/truncate", "shared/util/backoff",
 }
 
 // impureImports are the standard packages that a pure package must not import.
