@@ -1,25 +1,22 @@
 package dockeragent
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+var _ agentapi.Names = (*Driver)(nil)
 
 // Watch implements agentapi.Backend.
 func (d *Driver) Watch() *agentapi.Watcher { return d.publishedState.Watch() }
@@ -33,6 +30,98 @@ func (d *Driver) Revision() uint64 { return d.publishedState.Revision() }
 // Status implements agentapi.Backend.
 func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.publishedState.Components(), d.publishedState.Workloads()
+}
+
+// Scale implements agentapi.Backend.
+func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	w, err := d.findScalable(s.Function)
+	// ScaleResponse returns the function's current replica count and revision.
+	before := d.publishedState.ScaleResponse(s.Function)
+	if err != nil {
+		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
+	}
+	if reason := d.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
+		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, agentapi.ErrInvalid, reason)
+	}
+	if s.Replicas > 0 && w.isKeptStopped() {
+		return before, fmt.Errorf("scaling %q: %w", s.Function, errKeptStopped)
+	}
+	shouldApply, err := d.publishedState.AdmitScale(s)
+	if shouldApply || (err == nil && s.End) {
+		d.opts.Log.Info("scaling function",
+			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
+		w.planner.Scale(time.Now(), s.Replicas, s.Victims)
+		if s.End { // stop the removed replicas even if the function normally pauses them, or has already
+			w.planner.ForceStop()
+		}
+		d.reconcile(w)
+	}
+	return d.publishedState.ScaleResponse(s.Function), err
+}
+
+// Wake implements agentapi.Backend.
+func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	w, err := d.findScalable(s.Function)
+	before := d.publishedState.ScaleResponse(s.Function)
+	if err != nil {
+		return before, fmt.Errorf("waking %q: %w", s.Function, err)
+	}
+	if isAsleep, err := d.publishedState.AdmitWake(s); !isAsleep {
+		return before, err
+	}
+	if w.isKeptStopped() {
+		return before, fmt.Errorf("waking %q: %w", s.Function, errKeptStopped)
+	}
+	replicas := w.replicasAtStart()
+	d.opts.Log.Info("waking function", "fn", s.Function, "to", replicas)
+	w.planner.Scale(time.Now(), replicas, nil)
+	d.reconcile(w)
+	after := d.publishedState.ScaleResponse(s.Function)
+	if after.Wanted > 0 {
+		return after, nil
+	}
+	reason := "Compose is replacing its container"
+	if w.planner.HasFinished() && w.planner.IsOneShot {
+		reason = "it is a one-shot service that has completed; run it again with docker compose"
+	} else if w.planner.HasFinished() && !w.planner.HasPort {
+		reason = "it has no port and exited with code 0; if it should keep running, " +
+			"add to its service: restart: unless-stopped"
+	}
+	return after, fmt.Errorf("waking %s: %w: %s", s.Function, agentapi.ErrInvalid, reason)
+}
+
+// findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
+func (d *Driver) findScalable(name string) (*workload, error) {
+	w := d.workloadByName[name]
+	switch {
+	case w == nil || w.planner.IsOrphaned():
+		return nil, agentapi.ErrUnknownFunction
+	case d.shuttingDown:
+		return w, agentapi.ErrStopping
+	case d.engineUnreachable:
+		return w, engine.ErrUnreachable
+	}
+	if problems := w.problems(); len(problems) > 0 {
+		return w, fmt.Errorf("%w: %s", agentapi.ErrInvalid, problems[0])
+	}
+	return w, nil
+}
+
+// endUserStop lets wakes start a function again that its user stopped before an operator woke it.
+func (d *Driver) endUserStop(request wire.LocalOperatorWake) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	w := d.workloadByName[request.Function]
+	if w == nil {
+		return agentapi.ErrUnknownFunction
+	}
+	w.planner.EndUserStops(time.UnixMilli(request.UnixMs))
+	d.publishWorkload(w)
+	return nil
 }
 
 // CopyReplicaLog implements agentapi.Backend. It copies the log of the named replica to w, or that of the most
@@ -58,162 +147,51 @@ func (d *Driver) CopyReplicaLog(
 	return d.engine.StreamLogs(ctx, w, source.state.ID, options, func(*container.InspectResponse) bool { return true })
 }
 
-// publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
-// warnings. The caller holds d.mu.
-func (d *Driver) publishWorkload(w *workload) {
-	if d.workloadByName[w.functionName] != w { // not named yet, or removed
-		return
+// SettleClaim implements agentapi.Names.
+func (d *Driver) SettleClaim(claim wire.LocalClaim) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.names.Settle(claim.Function, claim.Granted)
+	d.applyNames()
+	d.runs.RequestSync() // the name may be a job's
+}
+
+// ReleaseName implements agentapi.Names.
+func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	project, err = d.names.Release(request.Name, request.Project)
+	if errors.Is(err, names.ErrNotOwned) {
+		return "", agentapi.ErrUnknownFunction
 	}
-	if !w.currentClaim().equal(w.claim) {
-		d.assignAddresses()
+	d.applyNames()
+	d.runs.RequestSync() // the name may be a job's
+	return project, err
+}
+
+// Vanished implements agentapi.Names.
+func (d *Driver) Vanished() []wire.LocalVanished {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
+	for _, w := range d.workloads {
+		if primary := w.primaryContainer(); primary != nil {
+			isRenamed[primary.recreateRemedy()] = true
+		}
 	}
-	if w.planner.IsOrphaned() {
-		d.publishedState.PublishDeleted(w.orphansToWire())
-		return
-	}
-	w.planner.IsOneShot = d.serviceGraph().services[w.functionName].IsOneShot
-	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
-	d.resolveDependsOn(w, state.Annotations)
-	d.dependOnNetworkOwner(w, state.Annotations)
-	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
-	if w.holdWarning != "" {
-		state.Warnings = append(state.Warnings, w.holdWarning)
-	}
-	state.Warnings = append(state.Warnings, d.inspectWarnings(w)...)
-	state.ReadyFor = d.readyFor(w)
-	state.FailedFor = d.failedFor(w)
-	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
-	state.Project = w.project
-	state.Alias = d.names[w.service()].Alias()
-	state.RefusedHosts, state.RefusedPorts = w.refusalsToWire()
-	if w.role == names.Pending {
-		state.ClaimedName = w.name
-	}
-	d.recordSleep(w, &state)
-	state.Busy = d.busyReason(w, time.Now())
-	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
-	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.sidecarReason(w))
-	state.HeldByDeployment = w.holdWarning
-	state.AmbiguousNames = d.ambiguousNamesOf(w)
-	d.describeReachability(w, &state)
-	if !d.publishedState.Publish(state) {
-		return
-	}
-	for _, r := range state.Replicas {
-		alreadyLogged := slices.ContainsFunc(previousState.Replicas, func(old wire.LocalReplica) bool {
-			return old.Name == r.Name && old.Detail == r.Detail
+	vanished := []wire.LocalVanished{}
+	for _, e := range d.names.Entries() {
+		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
+			continue
+		}
+		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
+			e.FunctionName(), e.Remedy)
+		vanished = append(vanished, wire.LocalVanished{
+			Name:   e.FunctionName(),
+			Alias:  e.Alias(),
+			Note:   note,
+			Remedy: e.Remedy,
 		})
-		if r.State == wire.LocalBackoff && r.Detail != "" && !alreadyLogged {
-			d.opts.Log.Warn("replica is not running", "fn", w.functionName, "replica", r.Name, "detail", r.Detail)
-		}
 	}
-	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings),
-		"\n"); diagnostics != w.loggedDiagnostics {
-		w.loggedDiagnostics = diagnostics
-		for _, problem := range state.Problems {
-			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.functionName, "problem", problem)
-		}
-		for _, warning := range state.Warnings {
-			d.opts.Log.Warn("function configuration warning", "fn", w.functionName, "warning", warning)
-		}
-	}
-}
-
-// toWire returns the workload as it is published to scalers.
-func (w *workload) toWire() wire.LocalWorkload {
-	state := wire.LocalWorkload{
-		Name:             w.functionName,
-		Annotations:      w.annotations(),
-		Wanted:           w.planner.DesiredReplicas(),
-		Replicas:         []wire.LocalReplica{},
-		StoppedByUser:    w.planner.StoppedByUser(),
-		Finished:         w.planner.HasFinished(),
-		Problems:         w.problems(),
-		StartsWhenCalled: w.planner.StartsWhenCalled(),
-		RegularlyKilled:  w.planner.RegularlyKilled(),
-	}
-	if since := w.planner.KeptStoppedSince(); !since.IsZero() {
-		state.KeptStoppedUnixMs = since.UnixMilli()
-	}
-	if primary := w.primaryContainer(); primary != nil {
-		state.Namespace = primary.namespace
-		state.Image = primary.image
-		state.ConfigID = primary.state.ID
-		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
-		w.closeIfAccessRulesConflict(primary, &state)
-	}
-	if w.planner.HasFrozenReplica() {
-		state.Annotations[orchestrator.AnnotationFrozen] = "true"
-	}
-	for _, r := range w.planner.Replicas() {
-		state.Replicas = append(state.Replicas, w.replicaToWire(r))
-	}
-	return state
-}
-
-// orphansToWire returns the clones that are still running after the user's containers have been removed.
-func (w *workload) orphansToWire() wire.LocalWorkload {
-	state := wire.LocalWorkload{Name: w.functionName, Annotations: map[string]string{}}
-	for _, r := range w.planner.Replicas() {
-		if clone := w.containers[r.ID]; clone != nil && len(clone.addresses) > 0 {
-			r.Phase = plan.Stopping
-			state.Replicas = append(state.Replicas, w.replicaToWire(r))
-			state.Namespace = clone.namespace
-			maps.Copy(state.Annotations, clone.annotations())
-		}
-	}
-	return state
-}
-
-func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
-	published := wire.LocalReplica{
-		Name:     r.Name,
-		Instance: r.Name,
-		State:    wire.LocalBackoff,           // not running; replaced below if it is
-		Unplaced: r.Phase == plan.Uncreatable, // the replica cannot be created
-	}
-	published.SetCondition(r.Condition)
-	info := w.containers[r.ID]
-	if info == nil {
-		return published
-	}
-	published.Instance = info.instanceID()
-	if r.PauseCount > 0 {
-		published.Instance += "-" + strconv.Itoa(r.PauseCount)
-	}
-	if !info.state.StartedAt.IsZero() {
-		published.StartedUnixMs = info.state.StartedAt.UnixMilli()
-	}
-	published.Host = info.address
-	published.Port = info.port
-	published.Health = info.checks.Probe
-	published.Addresses = strings.Join(info.addresses, " ")
-	switch r.Phase {
-	case plan.Up:
-		readiness := w.readiness[r.ID]
-		published.WasReady = readiness.WasReady
-		switch {
-		case readiness.IsReady:
-			published.State = wire.LocalReady
-		case readiness.WasReady:
-			published.State = wire.LocalNotReady
-			published.SetCondition(readiness.Condition(&info.checks))
-		default:
-			published.State = wire.LocalStarting
-			published.SetCondition(readiness.Condition(&info.checks))
-		}
-	case plan.Stopping:
-		published.State = wire.LocalStopping
-	case plan.Held:
-		published.State = wire.LocalStarting // scalers take a detail in any other state for a failure
-		fallthrough
-	case plan.Waiting, plan.Uncreatable:
-		published.Host = ""
-		published.Port = 0
-	}
-	if info.borrowsNetwork() {
-		published.SharedHost = published.Host
-		published.Host = ""
-	}
-	return published
+	return vanished
 }

@@ -29,9 +29,6 @@ const (
 	cleanupTimeout = 8 * time.Second
 )
 
-// NoteStopSignal tells the agent when its container's stop timeout has begun.
-func (d *Driver) NoteStopSignal() { d.runs.NoteStopSignal() }
-
 // cleanUpOnExit saves the agent's state after Driver.Run has returned, and may remove the containers that the
 // agent created: clones (extra replicas of a function) and job runs.
 //

@@ -201,13 +201,3 @@ func (d *Driver) dependentFunctions(w *workload) (dependents []*workload) {
 	}
 	return dependents
 }
-
-// republishAll publishes all functions and jobs again after a service was added, renamed or removed, because they may
-// depend on it, or it on them. The caller holds d.mu.
-func (d *Driver) republishAll() {
-	d.cachedGraph = nil
-	for _, w := range d.workloads {
-		d.publishWorkload(w)
-	}
-	d.runs.RequestSync()
-}

@@ -67,45 +67,6 @@ func (w *workload) currentClaim() addressClaim {
 	}
 }
 
-// assignAddresses decides who has each host name and edge port, saves that, and publishes the claimants that have
-// changed. The caller holds d.mu.
-func (d *Driver) assignAddresses() {
-	now := time.Now()
-	claimants := map[names.Address][]names.Claimant{}
-	hasChanged := map[*workload]bool{}
-	for _, w := range d.workloads {
-		claim := w.currentClaim()
-		hasChanged[w] = !claim.equal(w.claim)
-		w.claim = claim
-		for _, address := range claim.addresses {
-			claimants[address] = append(claimants[address], claim.claimant)
-		}
-	}
-	book := &d.addressBook
-	book.owners = book.owners.Next(now, claimants)
-	d.saveOwners()
-
-	var toPublish []*workload
-	for _, w := range d.workloads {
-		refusals := d.refusalsFor(w)
-		if len(w.claim.addresses) > 0 && (hasChanged[w] || !maps.Equal(refusals, w.refusals)) {
-			toPublish = append(toPublish, w)
-		}
-		w.refusals = refusals
-		if hasChanged[w] && w.claim.claimant.IsRunning {
-			d.refreshOwners(w)
-		}
-	}
-	// In this order, a host name that changes hands is always either vacant or some function's.
-	slices.SortFunc(toPublish, func(a, b *workload) int { return len(a.refusals) - len(b.refusals) })
-	vacantHosts := d.findVacantHosts(now, claimants)
-	d.publishVacantHosts(slices.Concat(book.vacantHosts, vacantHosts))
-	for _, w := range toPublish {
-		d.publishWorkload(w)
-	}
-	d.publishVacantHosts(vacantHosts)
-}
-
 // refusalsFor says why w does not get some of the addresses that it claims. The caller holds d.mu.
 func (d *Driver) refusalsFor(w *workload) map[names.Address]string {
 	refusals := map[names.Address]string{}

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 )
 
 // workloadsByPrecedence orders workloads that are found together. Among those with the same short name, the agent's own
@@ -39,25 +38,4 @@ func trueFirst(a, b bool) int {
 		return -1
 	}
 	return 1
-}
-
-func (w *workload) hasClone() bool {
-	for _, info := range w.containers {
-		if info.state.IsClone {
-			return true
-		}
-	}
-	return false
-}
-
-// oldestCreationTime returns when the first of w's containers was created, or zero if it has none.
-func (w *workload) oldestCreationTime() (oldest time.Time) {
-	isFirst := true
-	for _, info := range w.containers {
-		if isFirst || info.createdAt.Before(oldest) {
-			oldest = info.createdAt
-		}
-		isFirst = false
-	}
-	return oldest
 }

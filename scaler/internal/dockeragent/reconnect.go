@@ -9,26 +9,12 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/events"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 )
 
 // localNetworkIDLength tells a local network from a Swarm network, which a node lists only while it is in use there.
 const localNetworkIDLength = 64
-
-// followNetworks checks the containers of a network again if e shows that it was created or removed.
-func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
-	if e.Type != events.NetworkEventType || (e.Action != events.ActionCreate && e.Action != events.ActionDestroy) {
-		return
-	}
-	d.networkCache.Reset()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.refreshMatching(ctx, func(info *containerInfo) bool {
-		return info.inspected.NetworkSettings.Networks[e.Actor.Attributes["name"]] != nil
-	})
-}
 
 // reconnect connects a stopped container to the networks that have replaced its own, and returns the problems that
 // remain. Docker lets a network be removed while its containers are stopped, and then looks for it by ID.

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/moby/moby/api/types/events"
-
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
 
@@ -39,26 +37,5 @@ func (d *Driver) discoverSelf(ctx context.Context) error {
 	d.networks = networks
 	d.ownProject = project
 	d.ownContainerID = id
-	return nil
-}
-
-// followOwnContainer notices if e shows that SlimFaas has another restart policy, or has joined or left a network. It
-// then reads all containers' addresses again.
-func (d *Driver) followOwnContainer(ctx context.Context, e *events.Message) error {
-	d.mu.Lock()
-	ownID := d.ownContainerID
-	d.mu.Unlock()
-	isUpdate := e.Action == events.ActionUpdate && e.Actor.ID == ownID
-	isNetworkChange := e.Type == events.NetworkEventType && e.Actor.Attributes["container"] == ownID
-	if ownID == "" || !(isUpdate || isNetworkChange) {
-		return nil
-	}
-	if err := d.discoverSelf(ctx); err != nil {
-		return err
-	}
-	d.runs.RequestSync() // makes it inspect every run
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.refreshMatching(ctx, func(*containerInfo) bool { return true })
 	return nil
 }

@@ -65,3 +65,6 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	}
 	return d.cleanUpOnExit(connectedScalers)
 }
+
+// NoteStopSignal tells the agent when its container's stop timeout has begun.
+func (d *Driver) NoteStopSignal() { d.runs.NoteStopSignal() }

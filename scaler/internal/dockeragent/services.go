@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"reflect"
 	"slices"
-	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
@@ -84,46 +82,6 @@ func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
 	return s.state == listed.State && !s.AwaitsHealth && listed.NetworkSettings != nil &&
 		maps.EqualFunc(s.aliases, listed.NetworkSettings.Networks,
 			func([]string, *network.EndpointSettings) bool { return true })
-}
-
-// updateService stores a container's state if it belongs to a Compose service, and reports whether that may change the
-// published state of other containers' functions. info is nil if the container is gone. The caller holds d.mu.
-func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions bool) {
-	now := time.Now()
-	var before, after serviceContainer
-	if known := d.services[id]; known != nil {
-		before = *known
-	}
-	delete(d.services, id)
-	if info != nil && isServiceContainer(info.labels) {
-		d.services[id] = newServiceContainer(info)
-		after = *d.services[id]
-	}
-	switch {
-	case after.Service == "":
-		d.deployments.Remove(now, id)
-	case d.hasSynced:
-		d.deployments.Observe(now, after.Container)
-	default:
-		d.deployments.Discover(now, after.Container)
-	}
-	if before.Service != after.Service && d.hasSynced { // the container is new or gone
-		hasChanged := d.deployments.UpdateDependsOn()
-		affectsFunctions = d.endStopsByCompose(now, after.Container)
-		if hasChanged || !d.deployments.DependsOn(cmp.Or(before.Key, after.Key)).IsEmpty() {
-			d.cachedGraph = nil
-			affectsFunctions = true
-		}
-	}
-	mayUseFunctions := len(d.directDependencies(&after)) > 0 || before.oneOff != nil || after.oneOff != nil
-	affectsFunctions = affectsFunctions || (before.state != after.state && mayUseFunctions)
-	affectsFunctions = affectsFunctions || !before.sidecar.startedAt.Equal(after.sidecar.startedAt)
-	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
-		names := findAmbiguousNames(d.services)
-		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)
-		d.ambiguousNames = names
-	}
-	return affectsFunctions
 }
 
 // directDependencies returns the services that s uses without waking them. The caller holds d.mu.

@@ -6,26 +6,12 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // errKeptStopped refuses a scaler that has not learned of the stop yet.
 var errKeptStopped = fmt.Errorf("%w: it was stopped manually; start it with docker start", agentapi.ErrInvalid)
 
 func (w *workload) isKeptStopped() bool { return !w.planner.KeptStoppedSince().IsZero() }
-
-// endUserStop lets wakes start a function again that its user stopped before an operator woke it.
-func (d *Driver) endUserStop(request wire.LocalOperatorWake) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	w := d.workloadByName[request.Function]
-	if w == nil {
-		return agentapi.ErrUnknownFunction
-	}
-	w.planner.EndUserStops(time.UnixMilli(request.UnixMs))
-	d.publishWorkload(w)
-	return nil
-}
 
 // endStopsByCompose lets wakes start the functions that Compose has stopped in order to create c, and reports whether
 // there are any. Compose does not start them again after `up --no-start`, or if it gives up waiting for c. The caller

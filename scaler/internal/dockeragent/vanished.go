@@ -1,7 +1,6 @@
 package dockeragent
 
 import (
-	"fmt"
 	"path"
 	"regexp"
 	"strings"
@@ -40,33 +39,6 @@ func (d *Driver) recordGone(service names.Service) {
 	if entry.Remedy != "" {
 		d.opts.Log.Info("function was removed while asleep", "fn", entry.FunctionName(), "remedy", entry.Remedy)
 	}
-}
-
-// Vanished implements agentapi.Names.
-func (d *Driver) Vanished() []wire.LocalVanished {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
-	for _, w := range d.workloads {
-		if primary := w.primaryContainer(); primary != nil {
-			isRenamed[primary.recreateRemedy()] = true
-		}
-	}
-	vanished := []wire.LocalVanished{}
-	for _, e := range d.names.Entries() {
-		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
-			continue
-		}
-		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
-			e.FunctionName(), e.Remedy)
-		vanished = append(vanished, wire.LocalVanished{
-			Name:   e.FunctionName(),
-			Alias:  e.Alias(),
-			Note:   note,
-			Remedy: e.Remedy,
-		})
-	}
-	return vanished
 }
 
 // recreateRemedy says how to create the container again, from any directory.

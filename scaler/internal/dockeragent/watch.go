@@ -1,20 +1,20 @@
 package dockeragent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
@@ -26,9 +26,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// maxConcurrentInspects limits concurrent inspections during a full sync.
-const maxConcurrentInspects = 8
 
 // refreshLock serializes the inspections of one container, so that an old response never overwrites a newer
 // one.
@@ -179,34 +176,6 @@ func (d *Driver) needsRefresh(id string, e *events.Message) bool {
 	return d.services[id] != nil
 }
 
-// isTerminationSignal reports whether signal stops the container, as opposed to, say, reloading it. Events
-// give signals by number, while an image's StopSignal is usually a name.
-func isTerminationSignal(signal string, info *containerInfo) bool {
-	switch number := signalNumber(signal); number {
-	case 0:
-		return false
-	case unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGKILL, unix.SIGTERM:
-		return true
-	default:
-		return info != nil && number == signalNumber(info.inspected.Config.StopSignal)
-	}
-}
-
-// signalNumber parses a signal in the forms that the engine accepts: 28, SIGWINCH, WINCH or SIGRTMIN+3. It
-// returns 0 for anything else.
-func signalNumber(text string) unix.Signal {
-	const firstRealTimeSignal = 34 // SIGRTMIN as programs see it
-	if n, err := strconv.Atoi(text); err == nil && n > 0 {
-		return unix.Signal(n)
-	}
-	name := "SIG" + strings.TrimPrefix(strings.ToUpper(text), "SIG")
-	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
-		n, _ := strconv.Atoi(offset) // 0 for SIGRTMIN itself
-		return firstRealTimeSignal + unix.Signal(n)
-	}
-	return unix.SignalNum(name)
-}
-
 // refreshLockFor returns a container's refreshLock, creating it if necessary. The caller holds d.mu.
 func (d *Driver) refreshLockFor(id string) *refreshLock {
 	lock := d.refreshLocks[id]
@@ -215,140 +184,6 @@ func (d *Driver) refreshLockFor(id string) *refreshLock {
 		d.refreshLocks[id] = lock
 	}
 	return lock
-}
-
-// refreshContainer inspects a container, applies the result and reconciles its workload. afterUpdate, if not
-// nil, is called with d.mu held just before reconciling.
-func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool, afterUpdate func()) {
-	d.mu.Lock()
-	lock := d.refreshLockFor(id)
-	d.mu.Unlock()
-	lock.mu.Lock()
-	defer lock.mu.Unlock()
-	d.mu.Lock()
-	lock.hasWaiter = false
-	d.mu.Unlock()
-
-	info, err := d.inspect(ctx, id)
-	if err != nil && ctx.Err() == nil {
-		d.opts.Log.Warn("cannot inspect container", "container", engine.ShortID(id), "err", err)
-		info, err = d.describeUninspectable(ctx, id, err)
-	}
-	if err == nil && (info == nil || info.state.Status == plan.Removing) {
-		d.refreshReplacements(ctx, id)
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if ctx.Err() != nil {
-		return
-	}
-	if err == nil {
-		d.applyInspection(id, info, fullSync, afterUpdate)
-		return
-	}
-	// The engine does not respond, so nothing is forgotten.
-	if afterUpdate != nil {
-		afterUpdate()
-	}
-	if w := d.workloadByContainer[id]; w != nil {
-		d.reconcile(w)
-	}
-}
-
-// applyInspection is the second half of refreshContainer. info is nil if the container no longer exists. The caller
-// holds d.mu.
-func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, afterUpdate func()) {
-	previousWorkload := d.workloadByContainer[id]
-	previousService := d.services[id]
-	isUsable, affectsFunctions := d.recordInspectProblem(id, info)
-	if isUsable {
-		affectsFunctions = d.updateService(id, info) || affectsFunctions
-		d.updateContainer(id, info, fullSync)
-	}
-	if afterUpdate != nil {
-		afterUpdate()
-	}
-	for _, w := range []*workload{previousWorkload, d.workloadByContainer[id]} {
-		if w != nil {
-			d.reconcile(w)
-		}
-	}
-	if s := cmp.Or(d.services[id], previousService); s != nil && d.hasSynced {
-		d.reconcileDeployment(s.Key)
-	}
-	if d.hasSynced && (affectsFunctions || previousWorkload != d.workloadByContainer[id]) {
-		d.republishAll()
-	}
-}
-
-// updateContainer stores a container's current state. info is nil if the container no longer exists. The caller
-// holds d.mu.
-func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) {
-	if info != nil && !d.isManagedFunction(info) {
-		if reason := function.DiagnoseFunctionAnnotation(info.labels); reason != "" && !(fullSync && d.hasSynced) {
-			d.opts.Log.Warn("container is not a function", "container", info.functionName, "reason", reason)
-		}
-		info = nil
-	}
-	if old := d.workloadByContainer[id]; old != nil && info != nil {
-		d.renames.record(time.Now(), old.containers[id], info)
-		if old.containers[id].isOnlyListed { // its history was unknown
-			old.planner.RemoveContainer(id)
-			d.cachedGraph = nil
-		}
-	}
-	if old := d.workloadByContainer[id]; old != nil && (info == nil || old.workloadKey != info.workloadKey()) {
-		old.planner.RemoveContainer(id)
-		if r := old.readiness[id]; r != nil {
-			r.Close()
-		}
-		d.cachedGraph = nil
-		delete(old.containers, id)
-		delete(old.readiness, id)
-		delete(d.workloadByContainer, id)
-	}
-	if info == nil {
-		if d.services[id] == nil {
-			delete(d.refreshLocks, id)
-		}
-		return
-	}
-	w := d.workloads[info.workloadKey()]
-	isNewWorkload := w == nil
-	if isNewWorkload {
-		w = &workload{
-			workloadKey: info.workloadKey(),
-			containers:  map[string]*containerInfo{},
-			readiness:   map[string]*readiness.State{},
-		}
-		d.workloads[w.workloadKey] = w
-	}
-	old := w.containers[id]
-	if old == nil || old.state.Name != info.state.Name || info.state.Status == plan.Removing {
-		d.cachedGraph = nil // the function may have another primary container
-	}
-	d.workloadByContainer[id], w.containers[id] = w, info
-	d.updateReadiness(w, info)
-	info.state.WasReady = w.readiness[id].WasReady
-	info.state.FormerName = d.renames[id].formerName
-	w.planner.IdleTimeout = info.idleTimeout()
-	previousReplicas := w.planner.DesiredReplicas()
-	w.planner.Observe(time.Now(), info.state, d.restoredStopCauses[id], fullSync)
-	if !d.hasSynced {
-		return
-	}
-	if !info.state.IsClone {
-		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
-			old == nil || old.state.StartedAt.IsZero())
-	}
-	if isNewWorkload {
-		d.names.Add(w.service(), d.opts.Namespace)
-		d.applyNames()
-	}
-}
-
-func (info *containerInfo) workloadKey() workloadKey {
-	return workloadKey{info.project, info.functionName}
 }
 
 // isManagedFunction reports whether a container is a function of this installation. Hooks and the containers of
@@ -433,6 +268,102 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	d.opts.Log.Info("containers synced",
 		"functions", len(d.workloadByName), "containers", len(d.workloadByContainer))
 	return nil
+}
+
+// followNetworks checks the containers of a network again if e shows that it was created or removed.
+func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
+	if e.Type != events.NetworkEventType || (e.Action != events.ActionCreate && e.Action != events.ActionDestroy) {
+		return
+	}
+	d.networkCache.Reset()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refreshMatching(ctx, func(info *containerInfo) bool {
+		return info.inspected.NetworkSettings.Networks[e.Actor.Attributes["name"]] != nil
+	})
+}
+
+// followOwnContainer notices if e shows that SlimFaas has another restart policy, or has joined or left a network. It
+// then reads all containers' addresses again.
+func (d *Driver) followOwnContainer(ctx context.Context, e *events.Message) error {
+	d.mu.Lock()
+	ownID := d.ownContainerID
+	d.mu.Unlock()
+	isUpdate := e.Action == events.ActionUpdate && e.Actor.ID == ownID
+	isNetworkChange := e.Type == events.NetworkEventType && e.Actor.Attributes["container"] == ownID
+	if ownID == "" || !(isUpdate || isNetworkChange) {
+		return nil
+	}
+	if err := d.discoverSelf(ctx); err != nil {
+		return err
+	}
+	d.runs.RequestSync() // makes it inspect every run
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refreshMatching(ctx, func(*containerInfo) bool { return true })
+	return nil
+}
+
+// handleExecEvent records that a command has started or ended.
+func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
+	execID := e.Actor.Attributes["execID"]
+	if execID == "" { // Podman
+		if engine.IsContainerEventWithLabel(e, label.Function) {
+			d.refreshContainer(ctx, e.Actor.ID, false, nil)
+			d.syncExecs(ctx)
+		}
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	w := d.workloadByContainer[e.Actor.ID]
+	command, isStart := strings.CutPrefix(string(e.Action), string(events.ActionExecStart)+":")
+	session, isKnown := d.execs[execID]
+	wasCounted := isKnown && !session.isHealthCheck
+	if isStart {
+		session = execSession{containerID: e.Actor.ID, startedAt: time.Now()}
+		session.isHealthCheck = w != nil && readiness.IsHealthCheck(w.containers[e.Actor.ID].inspected.Config, command)
+		d.execs[execID] = session
+	} else {
+		delete(d.execs, execID)
+	}
+	if w != nil && (wasCounted || !session.isHealthCheck) {
+		d.publishWorkload(w)
+	}
+}
+
+// syncExecs finds the commands that started or ended without an event, as during a restart of the agent. A health check
+// among them counts until it ends. Only the goroutine that calls handleExecEvent may call it.
+func (d *Driver) syncExecs(ctx context.Context) {
+	sessions := map[string]execSession{}
+	d.mu.Lock()
+	for id, w := range d.workloadByContainer {
+		for _, execID := range w.containers[id].inspected.ExecIDs {
+			sessions[execID] = execSession{containerID: id, startedAt: time.Now()}
+		}
+	}
+	listed := slices.Collect(maps.Keys(sessions))
+	maps.Copy(sessions, d.execs)
+	d.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
+	defer cancel()
+	running := maps.Clone(sessions)
+	maps.DeleteFunc(running, func(execID string, _ execSession) bool {
+		state, err := d.engine.API().ExecInspect(ctx, execID, client.ExecInspectOptions{})
+		if err != nil && !errdefs.IsNotFound(err) { // a socket proxy may forbid the request
+			return !slices.Contains(listed, execID)
+		}
+		return !state.Running
+	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.execs = running
+	for _, session := range sessions {
+		if w := d.workloadByContainer[session.containerID]; w != nil {
+			d.publishWorkload(w)
+		}
+	}
 }
 
 // containersToInspect returns the containers that a full sync must inspect: the listed ones, and known ones

@@ -1,0 +1,167 @@
+package dockeragent
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
+// warnings. The caller holds d.mu.
+func (d *Driver) publishWorkload(w *workload) {
+	if d.workloadByName[w.functionName] != w { // not named yet, or removed
+		return
+	}
+	if !w.currentClaim().equal(w.claim) {
+		d.assignAddresses()
+	}
+	if w.planner.IsOrphaned() {
+		d.publishedState.PublishDeleted(w.orphansToWire())
+		return
+	}
+	w.planner.IsOneShot = d.serviceGraph().services[w.functionName].IsOneShot
+	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
+	d.resolveDependsOn(w, state.Annotations)
+	d.dependOnNetworkOwner(w, state.Annotations)
+	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
+	if w.holdWarning != "" {
+		state.Warnings = append(state.Warnings, w.holdWarning)
+	}
+	state.Warnings = append(state.Warnings, d.inspectWarnings(w)...)
+	state.ReadyFor = d.readyFor(w)
+	state.FailedFor = d.failedFor(w)
+	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
+	state.Project = w.project
+	state.Alias = d.names[w.service()].Alias()
+	state.RefusedHosts, state.RefusedPorts = w.refusalsToWire()
+	if w.role == names.Pending {
+		state.ClaimedName = w.name
+	}
+	d.recordSleep(w, &state)
+	state.Busy = d.busyReason(w, time.Now())
+	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
+	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.sidecarReason(w))
+	state.HeldByDeployment = w.holdWarning
+	state.AmbiguousNames = d.ambiguousNamesOf(w)
+	d.describeReachability(w, &state)
+	if !d.publishedState.Publish(state) {
+		return
+	}
+	for _, r := range state.Replicas {
+		alreadyLogged := slices.ContainsFunc(previousState.Replicas, func(old wire.LocalReplica) bool {
+			return old.Name == r.Name && old.Detail == r.Detail
+		})
+		if r.State == wire.LocalBackoff && r.Detail != "" && !alreadyLogged {
+			d.opts.Log.Warn("replica is not running", "fn", w.functionName, "replica", r.Name, "detail", r.Detail)
+		}
+	}
+	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings),
+		"\n"); diagnostics != w.loggedDiagnostics {
+		w.loggedDiagnostics = diagnostics
+		for _, problem := range state.Problems {
+			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.functionName, "problem", problem)
+		}
+		for _, warning := range state.Warnings {
+			d.opts.Log.Warn("function configuration warning", "fn", w.functionName, "warning", warning)
+		}
+	}
+}
+
+// republishAll publishes all functions and jobs again after a service was added, renamed or removed, because they may
+// depend on it, or it on them. The caller holds d.mu.
+func (d *Driver) republishAll() {
+	d.cachedGraph = nil
+	for _, w := range d.workloads {
+		d.publishWorkload(w)
+	}
+	d.runs.RequestSync()
+}
+
+// nameInitialWorkloads names the workloads of the first sync, and notes which services vanished while the agent was
+// not running. The caller holds d.mu.
+func (d *Driver) nameInitialWorkloads() {
+	for service := range d.names {
+		if !service.IsJob() && d.workloads[workloadKey{service.Project, service.ShortName}] == nil {
+			d.recordGone(service)
+		}
+	}
+	for _, w := range d.workloadsByPrecedence() {
+		d.names.Add(w.service(), d.opts.Namespace)
+	}
+	d.applyNames()
+}
+
+// applyNames saves d.names, and then publishes the workloads whose names have changed. The caller holds d.mu.
+func (d *Driver) applyNames() {
+	d.saveNames()
+	hasChanged := false
+	for _, w := range d.workloads {
+		entry := d.names[w.service()]
+		if w.role == entry.Role {
+			continue
+		}
+		if w.functionName != entry.FunctionName() {
+			d.unpublish(w)
+		}
+		w.role = entry.Role
+		w.functionName = entry.FunctionName()
+		d.workloadByName[w.functionName] = w
+		hasChanged = true
+		if w.role == names.Duplicate {
+			d.opts.Log.Info("short name belongs to another project", "fn", w.functionName, "name", w.name)
+		}
+	}
+	if hasChanged {
+		d.republishAll()
+	}
+}
+
+// unpublish removes w's function. The caller holds d.mu.
+func (d *Driver) unpublish(w *workload) {
+	d.publishedState.Delete(w.functionName)
+	delete(d.workloadByName, w.functionName)
+}
+
+// assignAddresses decides who has each host name and edge port, saves that, and publishes the claimants that have
+// changed. The caller holds d.mu.
+func (d *Driver) assignAddresses() {
+	now := time.Now()
+	claimants := map[names.Address][]names.Claimant{}
+	hasChanged := map[*workload]bool{}
+	for _, w := range d.workloads {
+		claim := w.currentClaim()
+		hasChanged[w] = !claim.equal(w.claim)
+		w.claim = claim
+		for _, address := range claim.addresses {
+			claimants[address] = append(claimants[address], claim.claimant)
+		}
+	}
+	book := &d.addressBook
+	book.owners = book.owners.Next(now, claimants)
+	d.saveOwners()
+
+	var toPublish []*workload
+	for _, w := range d.workloads {
+		refusals := d.refusalsFor(w)
+		if len(w.claim.addresses) > 0 && (hasChanged[w] || !maps.Equal(refusals, w.refusals)) {
+			toPublish = append(toPublish, w)
+		}
+		w.refusals = refusals
+		if hasChanged[w] && w.claim.claimant.IsRunning {
+			d.refreshOwners(w)
+		}
+	}
+	// In this order, a host name that changes hands is always either vacant or some function's.
+	slices.SortFunc(toPublish, func(a, b *workload) int { return len(a.refusals) - len(b.refusals) })
+	vacantHosts := d.findVacantHosts(now, claimants)
+	d.publishVacantHosts(slices.Concat(book.vacantHosts, vacantHosts))
+	for _, w := range toPublish {
+		d.publishWorkload(w)
+	}
+	d.publishVacantHosts(vacantHosts)
+}
