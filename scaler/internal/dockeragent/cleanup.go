@@ -9,7 +9,6 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -54,7 +53,7 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	}
 	isForeign := func(c container.Summary) bool { return !label.InNamespace(c.Labels, d.opts.Namespace) }
 	clones, runs = slices.DeleteFunc(clones, isForeign), slices.DeleteFunc(runs, isForeign)
-	if len(runs) > 0 && d.hasSuccessor(ctx) {
+	if len(runs) > 0 && d.own.hasSuccessor(ctx) {
 		// The other runs start again, because one that calls SlimFaas would use up its retries in the meantime.
 		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !d.hasRetryLeft(ctx, run.ID) })
 	}
@@ -62,7 +61,7 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	var cloneErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { removedClones, cloneErr = removeContainers(ctx, d.engine, idsOf(clones)) })
-	removedRuns, err := d.interruptAndRemove(runs, d.ownStopTimeout(ctx)-removalTime)
+	removedRuns, err := d.interruptAndRemove(runs, d.own.stopTimeout(ctx)-removalTime)
 	wg.Wait()
 	removedCount, err := removedClones+removedRuns, errors.Join(cloneErr, err)
 	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
@@ -92,33 +91,6 @@ func idsOf(containers []container.Summary) (ids []string) {
 		ids = append(ids, c.ID)
 	}
 	return ids
-}
-
-// ownStopTimeout returns how long after its stop signal the engine kills the agent's container.
-func (d *Driver) ownStopTimeout(ctx context.Context) time.Duration {
-	d.mu.Lock()
-	id := d.ownContainerID
-	d.mu.Unlock()
-	if id == "" {
-		return compose.DefaultStopTimeout
-	}
-	c, err := d.engine.InspectContainer(ctx, id)
-	if err != nil || c == nil || c.Config.StopTimeout == nil || *c.Config.StopTimeout < 0 {
-		return compose.DefaultStopTimeout
-	}
-	return time.Duration(*c.Config.StopTimeout) * time.Second
-}
-
-// hasSuccessor reports whether Compose is replacing the agent's container. Compose creates the new one first, under a
-// name that begins with the old one's ID.
-func (d *Driver) hasSuccessor(ctx context.Context) bool {
-	d.mu.Lock()
-	prefix := engine.ShortID(d.ownContainerID) + "_"
-	d.mu.Unlock()
-	containers, err := d.engine.ListByLabels(ctx, compose.LabelProject)
-	return err == nil && slices.ContainsFunc(containers, func(c container.Summary) bool {
-		return strings.HasPrefix(engine.ListedName(&c), prefix)
-	})
 }
 
 // hasRetryLeft reports whether the run in a container is known not to be in its last attempt.

@@ -38,7 +38,7 @@ func TestRunWithoutRetriesIsLeftToTheAgentsSuccessor(t *testing.T) {
 				fmt.Fprint(w, "[]")
 			}
 		})
-		d.ownContainerID = strings.Repeat("0123456789abcdef", 4)
+		d.own.discovered.containerID = strings.Repeat("0123456789abcdef", 4)
 		if err := d.cleanUpOnExit(0); err != nil {
 			t.Fatal(err)
 		}

@@ -43,6 +43,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		}
 	}
 	var oneShots []string
+	ownID := d.own.identity().containerID
 	for id, s := range d.services {
 		record := d.deployments.DependsOn(s.Key)
 		entries := g.parse(s.Project, record.Combined())
@@ -51,7 +52,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 				oneShots = append(oneShots, entry.Service)
 			}
 		}
-		if len(entries) == 0 || id == d.ownContainerID {
+		if len(entries) == 0 || id == ownID {
 			continue
 		}
 		key := g.key(s.Project, s.Service)

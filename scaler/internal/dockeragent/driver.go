@@ -48,15 +48,12 @@ type Driver struct {
 	engine          *engine.Client
 	publishedState  *agentstate.Functions // what scalers watch; written only under mu
 	runs            *runs.Manager
-	networks        []string      // networks shared with the edges; nil means all
-	ownProject      string        // the agent's own Compose project, if any
-	ownContainerID  string        // ID of the agent's own container, if any
 	initialSyncDone chan struct{} // closed after the first full sync
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for mutating engine requests
 	readiness       *readiness.Monitor
 	networkCache    engine.NetworkCache
-	socket          socketMonitor // used only by the goroutine of Run
+	own             *ownContainer
 
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
@@ -102,6 +99,7 @@ func New(o Options) (*Driver, error) {
 		opts:                o,
 		engine:              engineClient,
 		publishedState:      agentstate.NewFunctions(o.Log, lastRevision),
+		own:                 newOwnContainer(engineClient, o.Log, o.Networks),
 		initialSyncDone:     make(chan struct{}),
 		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
 		engineUnreachable:   true,
@@ -117,7 +115,6 @@ func New(o Options) (*Driver, error) {
 		refreshLocks:        map[string]*refreshLock{},
 		names:               names.Registry{},
 		jobDependencies:     map[compose.Key]*derivedDependencies{},
-		socket:              socketMonitor{log: o.Log},
 	}
 	if err := d.loadNames(); err != nil {
 		return nil, err

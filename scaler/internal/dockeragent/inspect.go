@@ -20,9 +20,7 @@ func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error)
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	networks := d.networks
-	d.mu.Unlock()
+	networks := d.own.identity().networks
 	info := newContainerInfo(inspected, owner, networks)
 	if d.isManagedFunction(info) {
 		if d.engine.IsPodman() && info.state.Status == plan.Exited {

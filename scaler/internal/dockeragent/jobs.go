@@ -15,9 +15,8 @@ import (
 
 // OwnProjectAndNetworks implements runs.Agent.
 func (d *Driver) OwnProjectAndNetworks() (project string, networks []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.ownProject, d.networks
+	own := d.own.identity()
+	return own.project, own.networks
 }
 
 // JobDependencies implements runs.Agent.
@@ -84,10 +83,11 @@ func (d *Driver) NameJobs(ctx context.Context, found []*runs.Template) (named []
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	ownProject := d.own.identity().project
 	slices.SortFunc(found, func(a, b *runs.Template) int {
 		return cmp.Or(
 			trueFirst(!a.IsBeingRecreated(), !b.IsBeingRecreated()),
-			trueFirst(a.Service().Project == d.ownProject, b.Service().Project == d.ownProject),
+			trueFirst(a.Service().Project == ownProject, b.Service().Project == ownProject),
 			cmp.Compare(a.SourceContainer.Created, b.SourceContainer.Created),
 		)
 	})

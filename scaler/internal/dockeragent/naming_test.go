@@ -84,7 +84,7 @@ func TestUnownedNameGoesToOwnProjectAndThenToOldestContainer(t *testing.T) {
 	t.Parallel()
 	for ownProject, want := range map[string]string{"": "older", "newer": "newer"} {
 		d := newInertDriver(t)
-		d.ownProject = ownProject
+		d.own.discovered.project = ownProject
 		addSleepingService(d, "newer", "app")
 		addSleepingService(d, "older", "app")
 		d.workloadByContainer["older-app"].primaryContainer().createdAt = time.Unix(1, 0)

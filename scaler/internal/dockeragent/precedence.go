@@ -10,7 +10,7 @@ import (
 // workloadsByPrecedence orders workloads that are found together. Among those with the same short name, the agent's own
 // project comes first, and then the oldest container. That decides who gets a name that has no recorded owner. The
 // caller holds d.mu.
-func (d *Driver) workloadsByPrecedence() (ordered []*workload) {
+func (d *Driver) workloadsByPrecedence(ownProject string) (ordered []*workload) {
 	byName := map[string][]*workload{}
 	for _, w := range d.workloads {
 		byName[w.name] = append(byName[w.name], w)
@@ -20,7 +20,7 @@ func (d *Driver) workloadsByPrecedence() (ordered []*workload) {
 		group := byName[name]
 		slices.SortFunc(group, func(a, b *workload) int {
 			return cmp.Or(
-				trueFirst(a.project == d.ownProject, b.project == d.ownProject),
+				trueFirst(a.project == ownProject, b.project == ownProject),
 				a.oldestCreationTime().Compare(b.oldestCreationTime()),
 				strings.Compare(a.project, b.project),
 			)

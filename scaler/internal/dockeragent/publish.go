@@ -90,7 +90,7 @@ func (d *Driver) nameInitialWorkloads() {
 			d.recordGone(service)
 		}
 	}
-	for _, w := range d.workloadsByPrecedence() {
+	for _, w := range d.workloadsByPrecedence(d.own.identity().project) {
 		d.names.Add(w.service(), d.opts.Namespace)
 	}
 	d.applyNames()

@@ -130,7 +130,7 @@ func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string 
 	case primary.unreachable == unreachableWithoutPort:
 		return function.BorrowedNetworkWarning
 	}
-	networks := cmp.Or(strings.Join(d.networks, ", "), "default") // outside a container, any will do
+	networks := cmp.Or(strings.Join(d.own.identity().networks, ", "), "default") // outside a container, any will do
 	service := "its service"
 	if primary.networkOwner != nil {
 		service = "the service of " + strings.TrimPrefix(primary.networkOwner.Name, "/")

@@ -68,3 +68,9 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 
 // NoteStopSignal tells the agent when its container's stop timeout has begun.
 func (d *Driver) NoteStopSignal() { d.runs.NoteStopSignal() }
+
+// PublishedPorts returns the TCP ports of this process's own container that are reachable at the host's
+// 127.0.0.1, each in the form host:container, such as 30021:5000. Outside a container there are none.
+func (d *Driver) PublishedPorts(ctx context.Context) (mappings []string, err error) {
+	return d.own.publishedPorts(ctx)
+}

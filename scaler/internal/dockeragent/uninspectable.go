@@ -24,9 +24,7 @@ func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectEr
 	if listed.NetworkSettings != nil {
 		maps.Copy(settings.Networks, listed.NetworkSettings.Networks)
 	}
-	d.mu.Lock()
-	networks := d.networks
-	d.mu.Unlock()
+	networks := d.own.identity().networks
 	info := newContainerInfo(&container.InspectResponse{
 		ID:              id,
 		Name:            "/" + engine.ListedName(listed),

@@ -21,11 +21,17 @@ var slimfaasEntryPoints = []string{"/edge", "/queue", "/scaler"}
 // listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the
 // replicas that have started. One that has become unready counts too, because it may be too busy for its health check.
 func (d *Driver) listConsumers(ctx context.Context) (consumers []agentapi.Consumer) {
+	d.mu.Lock()
+	isUnreachable := d.engineUnreachable
+	d.mu.Unlock()
+	if isUnreachable {
+		return nil
+	}
 	add := func(id string, c agentapi.Consumer) {
 		c.Read = func(ctx context.Context) (agentapi.Reading, error) { return d.engine.ReadStats(ctx, id) }
 		consumers = append(consumers, c)
 	}
-	for _, id := range d.slimfaasContainerIDs(ctx) {
+	for _, id := range d.own.slimfaasContainerIDs(ctx) {
 		add(id, agentapi.Consumer{ID: id})
 	}
 	d.mu.Lock()
@@ -46,18 +52,17 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []agentapi.Consum
 
 // slimfaasContainerIDs returns the IDs of this process's container and of the edges, queue nodes and scalers
 // in its Compose project. It returns nil if they are unknown.
-func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
-	d.mu.Lock()
-	ownID, project, disconnected := d.ownContainerID, d.ownProject, d.engineUnreachable
-	d.mu.Unlock()
-	if ownID == "" || disconnected {
+func (o *ownContainer) slimfaasContainerIDs(ctx context.Context) []string {
+	own := o.identity()
+	ownID, project := own.containerID, own.project
+	if ownID == "" {
 		return nil
 	}
 	labels := []string{labelImageTitle + "=" + slimfaasImageTitle}
 	if project != "" {
 		labels = append(labels, compose.LabelProject+"="+project)
 	}
-	containers, err := d.engine.ListByLabels(ctx, labels...)
+	containers, err := o.engine.ListByLabels(ctx, labels...)
 	if err != nil {
 		return nil // the event loop already logs an unreachable engine
 	}

@@ -46,8 +46,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	defer d.wg.Wait()
 	return engine.FollowWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
 		d.handleDisconnect()
-		shouldExit := d.socket.recordFailure(time.Now(), isDeletedSocket(d.engine.API().DaemonHost()), readResolverID())
-		if shouldExit {
+		if shouldExit := d.own.recordEngineFailure(); shouldExit {
 			d.saveState(time.Now())
 			stop(errSocketReplaced)
 		}
@@ -86,7 +85,7 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	stream := d.engine.SubscribeEvents(ctx, time.Now())
 	execStream := d.engine.SubscribeExecEvents(ctx)
 	d.networkCache.Reset()
-	if err := d.discoverSelf(ctx); err != nil {
+	if err := d.own.discover(ctx); err != nil {
 		return false, err
 	}
 	if err := d.syncAll(ctx, true); err != nil {
@@ -286,15 +285,10 @@ func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 // followOwnContainer notices if e shows that SlimFaas has another restart policy, or has joined or left a network. It
 // then reads all containers' addresses again.
 func (d *Driver) followOwnContainer(ctx context.Context, e *events.Message) error {
-	d.mu.Lock()
-	ownID := d.ownContainerID
-	d.mu.Unlock()
-	isUpdate := e.Action == events.ActionUpdate && e.Actor.ID == ownID
-	isNetworkChange := e.Type == events.NetworkEventType && e.Actor.Attributes["container"] == ownID
-	if ownID == "" || !(isUpdate || isNetworkChange) {
+	if !d.own.mayHaveChanged(e) {
 		return nil
 	}
-	if err := d.discoverSelf(ctx); err != nil {
+	if err := d.own.discover(ctx); err != nil {
 		return err
 	}
 	d.runs.RequestSync() // makes it inspect every run
