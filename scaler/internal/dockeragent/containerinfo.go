@@ -109,6 +109,15 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 	return info
 }
 
+// isManagedFunction reports whether a container is a function of the installation in namespace. Hooks and the
+// containers of `compose run` inherit their service's labels, but are not functions. Clones, the extra replicas that
+// this process creates, are functions, although they are also marked as one-off.
+func (info *containerInfo) isManagedFunction(namespace string) bool {
+	isOneOff := info.compose.Kind == compose.OneOff && !info.state.IsClone
+	return function.IsFunction(info.labels) && info.namespace == namespace && !isOneOff &&
+		info.compose.Kind != compose.Hook && info.labels[label.DotnetTemplate] == ""
+}
+
 func toPlanStatus(state *container.State) plan.Status {
 	switch state.Status {
 	case container.StateCreated:

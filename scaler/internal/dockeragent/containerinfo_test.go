@@ -17,7 +17,7 @@ func TestCapitalsAreDroppedUnlessAnotherServiceHasThatName(t *testing.T) {
 			_ = json.NewEncoder(w).Encode([]container.Summary{{Labels: containerOnNetwork("shop", other, "n").Config.Labels}})
 		})
 		info := newContainerInfo(containerOnNetwork("shop", "Auth_App", "n"), nil, nil)
-		if err := d.keepApartFromNamesake(t.Context(), info); err != nil || info.functionName != want {
+		if err := d.inspector.keepApartFromNamesake(t.Context(), info); err != nil || info.functionName != want {
 			t.Errorf("function name beside %s = %q, %v, want %q", other, info.functionName, err, want)
 		}
 	}

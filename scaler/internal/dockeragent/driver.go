@@ -52,8 +52,8 @@ type Driver struct {
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for mutating engine requests
 	readiness       *readiness.Monitor
-	networkCache    engine.NetworkCache
 	own             *ownContainer
+	inspector       *inspector
 
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
@@ -115,6 +115,12 @@ func New(o Options) (*Driver, error) {
 		refreshLocks:        map[string]*refreshLock{},
 		names:               names.Registry{},
 		jobDependencies:     map[compose.Key]*derivedDependencies{},
+	}
+	d.inspector = &inspector{
+		engine:    engineClient,
+		log:       o.Log,
+		namespace: o.Namespace,
+		own:       d.own,
 	}
 	if err := d.loadNames(); err != nil {
 		return nil, err

@@ -2,45 +2,59 @@ package dockeragent
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
+// inspector turns what the engine says of a container into a containerInfo. It is safe for concurrent use.
+type inspector struct {
+	engine       *engine.Client
+	log          *slog.Logger
+	namespace    string
+	own          *ownContainer
+	networkCache engine.NetworkCache
+}
+
+// forgetNetworks makes the next inspection of a stopped container list the engine's networks again.
+func (in *inspector) forgetNetworks() { in.networkCache.Reset() }
+
 // inspect returns the current state of a container, or nil if it does not exist. It first reconnects a stopped function
 // whose networks were recreated. The caller holds the container's refreshLock.
-func (d *Driver) inspect(ctx context.Context, id string) (*containerInfo, error) {
-	inspected, err := d.engine.InspectContainer(ctx, id)
+func (in *inspector) inspect(ctx context.Context, id string) (*containerInfo, error) {
+	inspected, err := in.engine.InspectContainer(ctx, id)
 	if inspected == nil {
 		return nil, err
 	}
-	owner, err := d.engine.InspectNetworkOwner(ctx, inspected)
+	owner, err := in.engine.InspectNetworkOwner(ctx, inspected)
 	if err != nil {
 		return nil, err
 	}
-	networks := d.own.identity().networks
+	networks := in.own.identity().networks
 	info := newContainerInfo(inspected, owner, networks)
-	if d.isManagedFunction(info) {
-		if d.engine.IsPodman() && info.state.Status == plan.Exited {
-			info.state.WasStopRequested = d.engine.IsStoppedByRequest(ctx, id)
+	if info.isManagedFunction(in.namespace) {
+		if in.engine.IsPodman() && info.state.Status == plan.Exited {
+			info.state.WasStopRequested = in.engine.IsStoppedByRequest(ctx, id)
 		}
-		info.missingProjectDir = d.findMissingProjectDir(ctx, info)
-		info.problems = append(info.problems, d.reconnect(ctx, info)...)
-		return info, d.keepApartFromNamesake(ctx, info)
+		info.missingProjectDir = in.findMissingProjectDir(ctx, info)
+		info.problems = append(info.problems, in.reconnect(ctx, info)...)
+		return info, in.keepApartFromNamesake(ctx, info)
 	}
 	return info, nil
 }
 
 // keepApartFromNamesake gives a container its capitals back, and so an invalid name, if it would otherwise become a
 // replica of another service in its project.
-func (d *Driver) keepApartFromNamesake(ctx context.Context, info *containerInfo) error {
+func (in *inspector) keepApartFromNamesake(ctx context.Context, info *containerInfo) error {
 	declared := label.DeclaredName(info.labels, info.state.Name)
 	if declared == info.functionName {
 		return nil
 	}
-	list, err := d.engine.ListByLabels(ctx, label.Function)
+	list, err := in.engine.ListByLabels(ctx, label.Function)
 	for i := range list {
 		labels := list[i].Labels
 		other := label.DeclaredName(labels, strings.TrimPrefix(firstOrEmpty(list[i].Names), "/"))

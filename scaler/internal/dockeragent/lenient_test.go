@@ -47,7 +47,7 @@ func TestPortRangesAndGatewaysWithPrefixAreRead(t *testing.T) {
 	if got := d.workloadByContainer["ftp"].containers["ftp"].inspected.HostConfig.Memory; got != 1<<53+1 {
 		t.Errorf("Memory = %d, want %d", got, 1<<53+1)
 	}
-	if id, err := d.networkCache.CurrentID(t.Context(), d.engine, "n", "old"); id != "new" {
+	if id, err := d.inspector.networkCache.CurrentID(t.Context(), d.engine, "n", "old"); id != "new" {
 		t.Errorf("CurrentID() = %q, %v, want new", id, err)
 	}
 }

@@ -18,8 +18,8 @@ func (w *workload) lacksProjectDir() bool {
 }
 
 // findMissingProjectDir returns the project directory that a stopped container needs, if it is gone.
-func (d *Driver) findMissingProjectDir(ctx context.Context, info *containerInfo) string {
-	if dir := engine.MountedProjectDir(info.inspected); info.isStopped() && d.engine.IsDirMissing(ctx, dir) {
+func (in *inspector) findMissingProjectDir(ctx context.Context, info *containerInfo) string {
+	if dir := engine.MountedProjectDir(info.inspected); info.isStopped() && in.engine.IsDirMissing(ctx, dir) {
 		return dir
 	}
 	return ""

@@ -21,8 +21,8 @@ const localNetworkIDLength = 64
 //
 // It never disconnects: Docker replaces the endpoint of a vanished network in one step, so an interruption cannot lose
 // the aliases or the fixed address.
-func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems []string) {
-	if !info.isStopped() || d.engine.IsPodman() { // Podman refers to networks by name
+func (in *inspector) reconnect(ctx context.Context, info *containerInfo) (problems []string) {
+	if !info.isStopped() || in.engine.IsPodman() { // Podman refers to networks by name
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
@@ -33,18 +33,18 @@ func (d *Driver) reconnect(ctx context.Context, info *containerInfo) (problems [
 		if !container.NetworkMode(name).IsUserDefined() || len(old.NetworkID) != localNetworkIDLength {
 			continue
 		}
-		switch id, err := d.networkCache.CurrentID(ctx, d.engine, name, old.NetworkID); {
+		switch id, err := in.networkCache.CurrentID(ctx, in.engine, name, old.NetworkID); {
 		case err != nil: // a socket proxy may forbid the request, and the container probably starts anyway
-			d.opts.Log.Debug("networks not checked", "container", info.state.Name, "err", err)
+			in.log.Debug("networks not checked", "container", info.state.Name, "err", err)
 		case id == "":
 			problems = append(problems, info.missingNetworkProblem(name))
 		case id != old.NetworkID:
-			if err := d.engine.ConnectLike(ctx, info.state.ID, id, old); err != nil {
+			if err := in.engine.ConnectLike(ctx, info.state.ID, id, old); err != nil {
 				problems = append(problems, fmt.Sprintf("its network %s was recreated, and Docker could not reconnect it: %v; "+
 					"correct that, or %s", name, err, info.recreateAdvice()))
 				continue
 			}
-			d.opts.Log.Info("container reconnected to a recreated network", "container", info.state.Name, "network", name)
+			in.log.Info("container reconnected to a recreated network", "container", info.state.Name, "network", name)
 		}
 	}
 	return problems

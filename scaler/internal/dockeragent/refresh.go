@@ -66,10 +66,10 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	lock.hasWaiter = false
 	d.mu.Unlock()
 
-	info, err := d.inspect(ctx, id)
+	info, err := d.inspector.inspect(ctx, id)
 	if err != nil && ctx.Err() == nil {
 		d.opts.Log.Warn("cannot inspect container", "container", engine.ShortID(id), "err", err)
-		info, err = d.describeUninspectable(ctx, id, err)
+		info, err = d.inspector.describeUninspectable(ctx, id, err)
 	}
 	if err == nil && (info == nil || info.state.Status == plan.Removing) {
 		d.refreshReplacements(ctx, id)
@@ -183,7 +183,7 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 // updateContainer stores a container's current state. info is nil if the container no longer exists. The caller
 // holds d.mu.
 func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) {
-	if info != nil && !d.isManagedFunction(info) {
+	if info != nil && !info.isManagedFunction(d.opts.Namespace) {
 		if reason := function.DiagnoseFunctionAnnotation(info.labels); reason != "" && !(fullSync && d.hasSynced) {
 			d.opts.Log.Warn("container is not a function", "container", info.functionName, "reason", reason)
 		}

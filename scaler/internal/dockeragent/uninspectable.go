@@ -15,8 +15,8 @@ import (
 
 // describeUninspectable returns what the listing shows of a container whose inspection has failed with inspectErr. It
 // returns nil if the container is gone, and an error if the engine does not respond.
-func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectErr error) (*containerInfo, error) {
-	listed, err := d.engine.FindListed(ctx, id, label.Function, compose.LabelService)
+func (in *inspector) describeUninspectable(ctx context.Context, id string, inspectErr error) (*containerInfo, error) {
+	listed, err := in.engine.FindListed(ctx, id, label.Function, compose.LabelService)
 	if listed == nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (d *Driver) describeUninspectable(ctx context.Context, id string, inspectEr
 	if listed.NetworkSettings != nil {
 		maps.Copy(settings.Networks, listed.NetworkSettings.Networks)
 	}
-	networks := d.own.identity().networks
+	networks := in.own.identity().networks
 	info := newContainerInfo(&container.InspectResponse{
 		ID:              id,
 		Name:            "/" + engine.ListedName(listed),

@@ -17,12 +17,10 @@ import (
 	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -84,7 +82,7 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	}
 	stream := d.engine.SubscribeEvents(ctx, time.Now())
 	execStream := d.engine.SubscribeExecEvents(ctx)
-	d.networkCache.Reset()
+	d.inspector.forgetNetworks()
 	if err := d.own.discover(ctx); err != nil {
 		return false, err
 	}
@@ -185,15 +183,6 @@ func (d *Driver) refreshLockFor(id string) *refreshLock {
 	return lock
 }
 
-// isManagedFunction reports whether a container is a function of this installation. Hooks and the containers of
-// `compose run` inherit their service's labels, but are not functions. Clones, the extra replicas that this
-// process creates, are functions, although they are also marked as one-off.
-func (d *Driver) isManagedFunction(info *containerInfo) bool {
-	isOneOff := info.compose.Kind == compose.OneOff && !info.state.IsClone
-	return function.IsFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff &&
-		info.compose.Kind != compose.Hook && info.labels[label.DotnetTemplate] == ""
-}
-
 // syncAll lists all function containers and refreshes those that may have changed.
 func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) error {
 	list, err := d.engine.ListByLabels(ctx, label.Function)
@@ -274,7 +263,7 @@ func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 	if e.Type != events.NetworkEventType || (e.Action != events.ActionCreate && e.Action != events.ActionDestroy) {
 		return
 	}
-	d.networkCache.Reset()
+	d.inspector.forgetNetworks()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refreshMatching(ctx, func(info *containerInfo) bool {
