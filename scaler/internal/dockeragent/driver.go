@@ -54,6 +54,7 @@ type Driver struct {
 	readiness       *readiness.Monitor
 	own             *ownContainer
 	inspector       *inspector
+	refreshLocks    *refreshLocks
 
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
@@ -62,9 +63,8 @@ type Driver struct {
 	shuttingDown        bool
 	stopHistory         stopHistory
 	workloads           map[workloadKey]*workload
-	workloadByContainer map[string]*workload // by container ID
-	workloadByName      map[string]*workload // by function name
-	refreshLocks        map[string]*refreshLock
+	workloadByContainer map[string]*workload         // by container ID
+	workloadByName      map[string]*workload         // by function name
 	services            map[string]*serviceContainer // by container ID
 	deployments         *compose.Tracker
 	renames             renames
@@ -100,6 +100,7 @@ func New(o Options) (*Driver, error) {
 		engine:              engineClient,
 		publishedState:      agentstate.NewFunctions(o.Log, lastRevision),
 		own:                 newOwnContainer(engineClient, o.Log, o.Networks),
+		refreshLocks:        newRefreshLocks(),
 		initialSyncDone:     make(chan struct{}),
 		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
 		engineUnreachable:   true,
@@ -112,7 +113,6 @@ func New(o Options) (*Driver, error) {
 		workloads:           map[workloadKey]*workload{},
 		workloadByContainer: map[string]*workload{},
 		workloadByName:      map[string]*workload{},
-		refreshLocks:        map[string]*refreshLock{},
 		names:               names.Registry{},
 		jobDependencies:     map[compose.Key]*derivedDependencies{},
 	}

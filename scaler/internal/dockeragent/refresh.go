@@ -19,11 +19,12 @@ import (
 // maxConcurrentInspects limits concurrent inspections during a full sync.
 const maxConcurrentInspects = 8
 
-// scheduleRefresh refreshes a container in the background, unless a refresh is already waiting. The caller holds d.mu.
-func (d *Driver) scheduleRefresh(ctx context.Context, id string) {
-	if lock := d.refreshLockFor(id); !lock.hasWaiter {
-		lock.hasWaiter = true
-		d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
+// scheduleRefresh refreshes each container in the background, unless a refresh of it is already waiting.
+func (d *Driver) scheduleRefresh(ctx context.Context, ids ...string) {
+	for _, id := range ids {
+		if d.refreshLocks.addWaiter(id) {
+			d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
+		}
 	}
 }
 
@@ -57,15 +58,8 @@ func (d *Driver) refreshAll(ctx context.Context, ids []string) {
 // refreshContainer inspects a container, applies the result and reconciles its workload. afterUpdate, if not
 // nil, is called with d.mu held just before reconciling.
 func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool, afterUpdate func()) {
-	d.mu.Lock()
-	lock := d.refreshLockFor(id)
-	d.mu.Unlock()
-	lock.mu.Lock()
-	defer lock.mu.Unlock()
-	d.mu.Lock()
-	lock.hasWaiter = false
-	d.mu.Unlock()
-
+	release := d.refreshLocks.acquire(id)
+	defer release()
 	info, err := d.inspector.inspect(ctx, id)
 	if err != nil && ctx.Err() == nil {
 		d.opts.Log.Warn("cannot inspect container", "container", engine.ShortID(id), "err", err)
@@ -208,7 +202,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	}
 	if info == nil {
 		if d.services[id] == nil {
-			delete(d.refreshLocks, id)
+			d.refreshLocks.forget(id)
 		}
 		return
 	}

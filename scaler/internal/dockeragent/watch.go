@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -24,13 +23,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// refreshLock serializes the inspections of one container, so that an old response never overwrites a newer
-// one.
-type refreshLock struct {
-	mu        sync.Mutex // held while inspecting the container and applying the result
-	hasWaiter bool       // another refresh is already waiting for mu; guarded by Driver.mu
-}
 
 // Run follows the engine's events, reconnecting as needed, until ctx is done, or until only a restart of this process's
 // container can reconnect it.
@@ -171,16 +163,6 @@ func (d *Driver) needsRefresh(id string, e *events.Message) bool {
 		return info.hasProcess() || isBeingConnected || len(info.problems) > 0
 	}
 	return d.services[id] != nil
-}
-
-// refreshLockFor returns a container's refreshLock, creating it if necessary. The caller holds d.mu.
-func (d *Driver) refreshLockFor(id string) *refreshLock {
-	lock := d.refreshLocks[id]
-	if lock == nil {
-		lock = &refreshLock{}
-		d.refreshLocks[id] = lock
-	}
-	return lock
 }
 
 // syncAll lists all function containers and refreshes those that may have changed.
