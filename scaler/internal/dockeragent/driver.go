@@ -3,13 +3,9 @@ package dockeragent
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
-
-	"github.com/containerd/errdefs"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
@@ -19,7 +15,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -50,11 +45,11 @@ type Driver struct {
 	runs            *runs.Manager
 	initialSyncDone chan struct{} // closed after the first full sync
 	wg              sync.WaitGroup
-	requestSlots    chan struct{} // semaphore for mutating engine requests
 	readiness       *readiness.Monitor
 	own             *ownContainer
 	inspector       *inspector
 	refreshLocks    *refreshLocks
+	actuator        *actuator
 
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
@@ -101,8 +96,8 @@ func New(o Options) (*Driver, error) {
 		publishedState:      agentstate.NewFunctions(o.Log, lastRevision),
 		own:                 newOwnContainer(engineClient, o.Log, o.Networks),
 		refreshLocks:        newRefreshLocks(),
+		actuator:            newActuator(engineClient, o.Log),
 		initialSyncDone:     make(chan struct{}),
-		requestSlots:        make(chan struct{}, engine.MaxConcurrentRequests),
 		engineUnreachable:   true,
 		stopHistory:         stopHistory{},
 		services:            map[string]*serviceContainer{},
@@ -140,40 +135,4 @@ func New(o Options) (*Driver, error) {
 		JobProblems: o.JobProblems,
 	})
 	return d, nil
-}
-
-// executeAction sends one action to the engine, and returns the ID of the affected container.
-func (d *Driver) executeAction(
-	ctx context.Context, a plan.Action, target *containerInfo, spec *engine.ContainerSpec,
-) (id string, err error) {
-	if a.Kind == plan.CreateClone {
-		id, err = d.engine.CreateContainer(ctx, spec)
-		if errdefs.IsNotFound(err) { // its image or a network
-			err = fmt.Errorf("%w; %s", err, target.recreateAdvice())
-		}
-		return id, err
-	}
-	// As a last safeguard, touch only containers of functions, and remove only clones.
-	if target == nil || !function.IsFunction(target.labels) || (a.Kind == plan.Remove && !target.state.IsClone) {
-		return a.ID, errors.New("the container is not managed by SlimFaas")
-	}
-	switch a.Kind {
-	case plan.Start:
-		return a.ID, target.explainStartError(d.engine.StartContainer(ctx, a.ID))
-	case plan.Stop:
-		if target.state.Status == plan.Paused { // a frozen process cannot handle its stop signal
-			if err := d.engine.UnpauseContainer(ctx, a.ID); err != nil {
-				return a.ID, err
-			}
-		}
-		return a.ID, d.engine.StopContainer(ctx, a.ID, target.inspected.Config)
-	case plan.Pause:
-		return a.ID, d.engine.PauseContainer(ctx, a.ID)
-	case plan.Unpause:
-		return a.ID, d.engine.UnpauseContainer(ctx, a.ID)
-	case plan.Remove:
-		return a.ID, d.engine.RemoveContainer(ctx, a.ID)
-	case plan.CreateClone:
-	}
-	return a.ID, errors.New("no such action")
 }

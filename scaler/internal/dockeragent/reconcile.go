@@ -1,8 +1,6 @@
 package dockeragent
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -77,7 +75,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 	if a.Kind == plan.Stop {
 		d.deployments.RecordAgentStop(a.ID)
 	}
-	ctx := d.rootCtx
+	ctx, functionName := d.rootCtx, w.functionName
 	d.wg.Go(func() {
 		runsTarget := a.Kind == plan.Start || a.Kind == plan.CreateClone
 		if runsTarget && !d.confirmStart(ctx, w, a, target) {
@@ -86,25 +84,9 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		if runsTarget && !d.confirmProjectDir(ctx, w, a, target) {
 			return
 		}
-		select {
-		case d.requestSlots <- struct{}{}:
-		case <-ctx.Done():
-			return
-		}
-		startedAt := time.Now()
-		id, err := d.executeAction(ctx, a, target, spec)
-		<-d.requestSlots
+		id, failureText := d.actuator.run(ctx, functionName, a, target, spec)
 		if ctx.Err() != nil {
 			return
-		}
-		log := d.opts.Log.With(
-			"fn", w.functionName, "container", engine.ShortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
-		failureText := ""
-		if err != nil {
-			failureText = fmt.Sprintf("Docker could not %v it: %v", a.Kind, err)
-			log.Warn("container action failed", "action", a.Kind.String(), "err", err)
-		} else {
-			log.Info("container action completed", "action", a.Kind.String())
 		}
 		recordResult := func() {
 			d.deployments.EndAgentStart(a.ID)
