@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -28,43 +30,51 @@ const (
 	cleanupTimeout = 8 * time.Second
 )
 
-// cleanUpOnExit saves the agent's state after Driver.Run has returned, and may remove the containers that the
+// cleaner deals with the agent's own containers when it exits. It has no state, and asks the engine what exists.
+type cleaner struct {
+	engine    *engine.Client
+	log       *slog.Logger
+	namespace string
+	own       *ownContainer
+	runs      *runs.Manager
+}
+
+// cleanUpOnExit is called after Driver.Run has returned, and may remove the containers that the
 // agent created: clones (extra replicas of a function) and job runs.
 //
 // Compose stops the scalers before the agent, so if no scaler is connected, the whole installation is
 // shutting down. Unfinished runs are then interrupted, and the containers are removed. Otherwise only
 // the agent is being replaced, and its successor adopts the containers.
-func (d *Driver) cleanUpOnExit(connectedScalers int) error {
-	d.saveState(time.Now().Add(-engine.ShutdownWindow))
+func (cl *cleaner) cleanUpOnExit(connectedScalers int) error {
 	if connectedScalers > 0 {
-		d.opts.Log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
+		cl.log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	// List the clones afresh, because the agent may not have observed one that it created a moment ago.
-	clones, err := d.engine.ListByLabels(ctx, label.CloneOf)
+	clones, err := cl.engine.ListByLabels(ctx, label.CloneOf)
 	if err != nil {
 		return err
 	}
-	runs, err := d.engine.ListByLabels(ctx, label.RunID)
+	runs, err := cl.engine.ListByLabels(ctx, label.RunID)
 	if err != nil {
 		return err
 	}
-	isForeign := func(c container.Summary) bool { return !label.InNamespace(c.Labels, d.opts.Namespace) }
+	isForeign := func(c container.Summary) bool { return !label.InNamespace(c.Labels, cl.namespace) }
 	clones, runs = slices.DeleteFunc(clones, isForeign), slices.DeleteFunc(runs, isForeign)
-	if len(runs) > 0 && d.own.hasSuccessor(ctx) {
+	if len(runs) > 0 && cl.own.hasSuccessor(ctx) {
 		// The other runs start again, because one that calls SlimFaas would use up its retries in the meantime.
-		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !d.hasRetryLeft(ctx, run.ID) })
+		runs = slices.DeleteFunc(runs, func(run container.Summary) bool { return !cl.hasRetryLeft(ctx, run.ID) })
 	}
 	var removedClones int
 	var cloneErr error
 	var wg sync.WaitGroup
-	wg.Go(func() { removedClones, cloneErr = removeContainers(ctx, d.engine, idsOf(clones)) })
-	removedRuns, err := d.interruptAndRemove(runs, d.own.stopTimeout(ctx)-removalTime)
+	wg.Go(func() { removedClones, cloneErr = removeContainers(ctx, cl.engine, idsOf(clones)) })
+	removedRuns, err := cl.interruptAndRemove(runs, cl.own.stopTimeout(ctx)-removalTime)
 	wg.Wait()
 	removedCount, err := removedClones+removedRuns, errors.Join(cloneErr, err)
-	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
+	cl.log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
 	if err != nil {
 		return fmt.Errorf("some clones were not removed; run `scaler docker-driver sweep`: %w", err)
 	}
@@ -73,15 +83,17 @@ func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 
 // interruptAndRemove gives the unfinished runs until stopTimeout after the agent's stop signal to exit, saves the
 // results of all runs, and removes their containers.
-func (d *Driver) interruptAndRemove(runs []container.Summary, stopTimeout time.Duration) (removedCount int, err error) {
+func (cl *cleaner) interruptAndRemove(
+	runs []container.Summary, stopTimeout time.Duration,
+) (removedCount int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), max(stopTimeout, 0)+cleanupTimeout)
 	defer cancel()
-	d.runs.Interrupt(ctx, idsOf(slices.DeleteFunc(slices.Clone(runs), hasExited)), stopTimeout)
-	hasSavedResult, err := d.runs.SaveResults()
+	cl.runs.Interrupt(ctx, idsOf(slices.DeleteFunc(slices.Clone(runs), hasExited)), stopTimeout)
+	hasSavedResult, err := cl.runs.SaveResults()
 	if err != nil {
-		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
+		cl.log.Warn("keeping the containers of ended runs until the next start", "err", err)
 	}
-	return removeContainers(ctx, d.engine, idsOf(slices.DeleteFunc(runs, func(run container.Summary) bool {
+	return removeContainers(ctx, cl.engine, idsOf(slices.DeleteFunc(runs, func(run container.Summary) bool {
 		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return hasSavedResult[name[1:]] })
 	})))
 }
@@ -94,8 +106,8 @@ func idsOf(containers []container.Summary) (ids []string) {
 }
 
 // hasRetryLeft reports whether the run in a container is known not to be in its last attempt.
-func (d *Driver) hasRetryLeft(ctx context.Context, id string) bool {
-	c, err := d.engine.InspectContainer(ctx, id)
+func (cl *cleaner) hasRetryLeft(ctx context.Context, id string) bool {
+	c, err := cl.engine.InspectContainer(ctx, id)
 	return err == nil && c != nil && c.HostConfig.RestartPolicy.IsOnFailure() &&
 		c.RestartCount < c.HostConfig.RestartPolicy.MaximumRetryCount
 }

@@ -39,7 +39,7 @@ func TestRunWithoutRetriesIsLeftToTheAgentsSuccessor(t *testing.T) {
 			}
 		})
 		d.own.discovered.containerID = strings.Repeat("0123456789abcdef", 4)
-		if err := d.cleanUpOnExit(0); err != nil {
+		if err := d.cleaner.cleanUpOnExit(0); err != nil {
 			t.Fatal(err)
 		}
 		if got := isRemoved.Load(); got != c.wantRemoved {

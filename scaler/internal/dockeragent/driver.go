@@ -50,6 +50,7 @@ type Driver struct {
 	inspector       *inspector
 	refreshLocks    *refreshLocks
 	actuator        *actuator
+	cleaner         *cleaner
 
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
@@ -134,5 +135,12 @@ func New(o Options) (*Driver, error) {
 
 		JobProblems: o.JobProblems,
 	})
+	d.cleaner = &cleaner{
+		engine:    engineClient,
+		log:       o.Log,
+		namespace: o.Namespace,
+		own:       d.own,
+		runs:      d.runs,
+	}
 	return d, nil
 }

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 )
 
 // Serve runs the driver, and the API through which scalers use it, until ctx is done. The API's socket in the
@@ -63,7 +65,8 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	if err := context.Cause(runCtx); ctx.Err() == nil {
 		return err
 	}
-	return d.cleanUpOnExit(connectedScalers)
+	d.saveState(time.Now().Add(-engine.ShutdownWindow))
+	return d.cleaner.cleanUpOnExit(connectedScalers)
 }
 
 // NoteStopSignal tells the agent when its container's stop timeout has begun.
