@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -52,12 +53,15 @@ type Driver struct {
 	actuator        *actuator
 	cleaner         *cleaner
 
+	// Only the goroutine of Run uses these, and Serve after Run has returned.
+	stateFile   *stateFile
+	stopHistory stopHistory
+
 	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
 	rootCtx             context.Context
 	hasSynced           bool // the first full sync is complete
 	engineUnreachable   bool // the engine is unreachable, so no actions are started
 	shuttingDown        bool
-	stopHistory         stopHistory
 	workloads           map[workloadKey]*workload
 	workloadByContainer map[string]*workload         // by container ID
 	workloadByName      map[string]*workload         // by function name
@@ -70,8 +74,6 @@ type Driver struct {
 	ambiguousNames      []wire.LocalAmbiguousName // among the services
 	execs               map[string]execSession    // by exec ID
 	restoredStopCauses  map[string]plan.StopCause // why containers had stopped, by ID, as loaded from the state file
-	savedState          []byte                    // as last written to the state file
-	savedStartTimes     map[string]time.Time      // start times in the state file, by container ID; see savedState
 
 	jobDependencies map[compose.Key]*derivedDependencies // by job
 
@@ -92,15 +94,19 @@ func New(o Options) (*Driver, error) {
 	// from the current time ensures that no revision is reused.
 	lastRevision := uint64(time.Now().UnixMicro()) // positive until the year 294247
 	d := &Driver{
-		opts:                o,
-		engine:              engineClient,
-		publishedState:      agentstate.NewFunctions(o.Log, lastRevision),
-		own:                 newOwnContainer(engineClient, o.Log, o.Networks),
-		refreshLocks:        newRefreshLocks(),
-		actuator:            newActuator(engineClient, o.Log),
+		opts:           o,
+		engine:         engineClient,
+		publishedState: agentstate.NewFunctions(o.Log, lastRevision),
+		own:            newOwnContainer(engineClient, o.Log, o.Networks),
+		refreshLocks:   newRefreshLocks(),
+		actuator:       newActuator(engineClient, o.Log),
+		stateFile: &stateFile{
+			stateDir: o.StateDir,
+			log:      o.Log,
+		},
+		stopHistory:         stopHistory{},
 		initialSyncDone:     make(chan struct{}),
 		engineUnreachable:   true,
-		stopHistory:         stopHistory{},
 		services:            map[string]*serviceContainer{},
 		deployments:         compose.NewTracker(compose.Memory{}),
 		renames:             renames{},
@@ -143,4 +149,39 @@ func New(o Options) (*Driver, error) {
 		runs:      d.runs,
 	}
 	return d, nil
+}
+
+// loadState restores the stop causes, by container ID, and the rest of savedState from the state file. The caller holds
+// d.mu.
+func (d *Driver) loadState() {
+	saved := d.stateFile.load()
+	d.deployments = compose.NewTracker(saved.Memory)
+	for id, formerName := range saved.FormerNames {
+		d.renames[id] = rename{formerName: formerName}
+	}
+	d.restoredStopCauses = saved.stopCauses()
+}
+
+// saveState writes the state file if its content has changed. It omits containers that the user appears to
+// have stopped after userStopCutoff, because those stops may turn out to be part of a shutdown of Docker
+// itself.
+func (d *Driver) saveState(userStopCutoff time.Time) {
+	d.mu.Lock()
+	if d.hasUnsavedNames {
+		d.saveNames()
+	}
+	if d.hasSynced {
+		d.deployments.Prune(time.Now())
+		maps.DeleteFunc(d.renames, func(id string, _ rename) bool { return d.workloadByContainer[id] == nil })
+	}
+	current := &savedState{
+		ServerStartTimes: map[string]time.Time{},
+		Memory:           d.deployments.Memory(),
+		FormerNames:      d.renames.formerNames(),
+	}
+	for _, w := range d.workloads {
+		current.addStopCauses(w, userStopCutoff)
+	}
+	d.mu.Unlock()
+	d.stateFile.save(current)
 }

@@ -94,13 +94,13 @@ func TestFunctionJSONIsStable(t *testing.T) {
 func TestStateFileJSONIsStable(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
-	d.opts.StateDir = "testdata/state"
-	d.restoredStopCauses, _ = d.loadState()
+	d.stateFile.stateDir = "testdata/state"
+	d.loadState()
 	for _, name := range []string{"shop", "task", "web"} {
 		d.updateContainer(name, exitedContainer(name), true)
 	}
 	stateDir := t.TempDir()
-	d.opts.StateDir = stateDir
+	d.stateFile.stateDir = stateDir
 	d.saveState(time.Now())
 	written := must[[]byte](t)(os.ReadFile(filepath.Join(stateDir, "stopped.json")))
 	testkit.CompareGolden(t, "state/stopped.json", string(written))

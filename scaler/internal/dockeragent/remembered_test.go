@@ -59,7 +59,7 @@ func TestReplacementWithEmptyLabelKeepsDependencies(t *testing.T) {
 			old := appContainer(0, "db:service_healthy:false", false)
 			db, cache := containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "cache", "own")
 			d := newInertDriver(t)
-			d.opts.StateDir = t.TempDir()
+			d.stateFile.stateDir = t.TempDir()
 			observe(d, db, cache, old)
 			switch order {
 			case "new first":
@@ -70,9 +70,9 @@ func TestReplacementWithEmptyLabelKeepsDependencies(t *testing.T) {
 				observe(d, c.next)
 			default:
 				d.saveState(time.Now())
-				dir := d.opts.StateDir
+				dir := d.stateFile.stateDir
 				d = newInertDriver(t)
-				d.opts.StateDir = dir
+				d.stateFile.stateDir = dir
 				d.loadState()
 				d.saveState(time.Now()) // it may exit before it has reached the engine
 				observe(d, db, cache, c.next)
@@ -127,7 +127,7 @@ func TestReplacementThatOnlyLacksEntriesKeepsThem(t *testing.T) {
 		"an added entry":         {[]string{api, api + "," + db}, "api,db|"},
 	} {
 		d := newInertDriver(t)
-		d.opts.StateDir = t.TempDir()
+		d.stateFile.stateDir = t.TempDir()
 		app := appContainer(0, api+","+cache, false)
 		others := []*container.InspectResponse{
 			containerOnNetwork("wiki", "api", "own"),
@@ -146,7 +146,7 @@ func TestReplacementThatOnlyLacksEntriesKeepsThem(t *testing.T) {
 		}
 		d.saveState(time.Now())
 		restarted := newInertDriver(t)
-		restarted.opts.StateDir = d.opts.StateDir
+		restarted.stateFile.stateDir = d.stateFile.stateDir
 		restarted.loadState()
 		observe(restarted, append(others, app)...)
 		if got := describeDependencies(restarted); got != c.want {
@@ -172,9 +172,10 @@ func TestRememberedEntryGivesWayToReversedOne(t *testing.T) {
 func TestStateFileOfEarlierReleaseOpensWhole(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
-	d.opts.StateDir = "testdata/state-5a1969cd"
-	if causes, startTimes := d.loadState(); len(causes) != 1 || len(startTimes) != 1 {
-		t.Errorf("loadState() = %v, %v, want one server", causes, startTimes)
+	d.stateFile.stateDir = "testdata/state-5a1969cd"
+	d.loadState()
+	if causes, startTimes := d.restoredStopCauses, d.stateFile.startTimes; len(causes) != 1 || len(startTimes) != 1 {
+		t.Errorf("loaded causes and start times = %v, %v, want one server", causes, startTimes)
 	}
 	got := d.deployments.Memory().DependsOn[compose.Key{Project: "p", Service: "web"}]
 	if want := "migrate" + awaitsCompletion; got != want {
@@ -194,13 +195,13 @@ func TestStateDirectoryOfLastReleaseOpensWhole(t *testing.T) {
 		StateDir: dir,
 		Log:      slog.New(slog.DiscardHandler),
 	}))
-	causes, startTimes := d.loadState()
+	d.loadState()
 	loaded := savedState{
-		ServerStartTimes: startTimes,
+		ServerStartTimes: d.stateFile.startTimes,
 		Memory:           d.deployments.Memory(),
 		FormerNames:      d.renames.formerNames(),
 	}
-	for id, cause := range causes {
+	for id, cause := range d.restoredStopCauses {
 		if cause == plan.CauseStoppedByUser {
 			loaded.StoppedByUser = append(loaded.StoppedByUser, id)
 		}

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,96 +42,96 @@ type savedState struct {
 	FormerNames map[string]string `json:"formerNames,omitempty"`
 }
 
-// loadState reads the stop causes and the servers' start times, by container ID, from the state file. Both
-// are empty if the file does not exist. It also restores the rest of savedState.
-func (d *Driver) loadState() (causes map[string]plan.StopCause, startTimes map[string]time.Time) {
-	causes = map[string]plan.StopCause{}
-	if d.opts.StateDir == "" {
-		return causes, nil
+// addStopCauses records why w's containers are stopped, apart from the stops by the user after userStopCutoff.
+func (s *savedState) addStopCauses(w *workload, userStopCutoff time.Time) {
+	for id, cause := range w.planner.StopCausesToSave(userStopCutoff) {
+		switch cause { // it returns no others
+		case plan.CauseStoppedByUser:
+			s.StoppedByUser = append(s.StoppedByUser, id)
+		case plan.CauseCompleted:
+			s.Finished = append(s.Finished, id)
+		case plan.CauseUnexplainedServerStop:
+			s.ServerStartTimes[id] = w.containers[id].state.StartedAt
+		}
 	}
-	encoded, err := os.ReadFile(filepath.Join(d.opts.StateDir, stateFileName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return causes, nil
-	}
-	var state savedState
-	if err == nil {
-		err = json.Unmarshal(encoded, &state)
-	}
-	if err != nil {
-		d.opts.Log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted",
-			"err", err)
-	}
-	d.savedState = []byte{} // the next save rewrites the file, even if nothing is left of its content
-	d.deployments = compose.NewTracker(state.Memory)
-	for id, formerName := range state.FormerNames {
-		d.renames[id] = rename{formerName: formerName}
-	}
-	for _, id := range state.StoppedByUser {
+}
+
+// stopCauses returns why containers had stopped, by ID.
+func (s *savedState) stopCauses() map[string]plan.StopCause {
+	causes := map[string]plan.StopCause{}
+	for _, id := range s.StoppedByUser {
 		causes[id] = plan.CauseStoppedByUser
 	}
-	for _, id := range state.Finished {
+	for _, id := range s.Finished {
 		causes[id] = plan.CauseCompleted
 	}
 	// These containers are known to be servers. Why they stopped, if they have, was not saved.
-	for id := range state.ServerStartTimes {
+	for id := range s.ServerStartTimes {
 		causes[id] = plan.CauseUnexplainedServerStop
 	}
-	return causes, state.ServerStartTimes
+	return causes
 }
 
-// saveState writes the state file if its content has changed. It omits containers that the user appears to
-// have stopped after userStopCutoff, because those stops may turn out to be part of a shutdown of Docker
-// itself.
-func (d *Driver) saveState(userStopCutoff time.Time) {
-	d.mu.Lock()
-	if d.hasUnsavedNames {
-		d.saveNames()
+func (s *savedState) isEmpty() bool {
+	return len(s.StoppedByUser)+len(s.Finished)+len(s.ServerStartTimes)+len(s.FormerNames) == 0 && s.Memory.IsEmpty()
+}
+
+// stateFile reads and writes savedState. It is not safe for concurrent use.
+type stateFile struct {
+	stateDir   string // empty if nothing is saved
+	log        *slog.Logger
+	written    []byte               // as last written to the state file
+	startTimes map[string]time.Time // start times in the state file, by container ID; see savedState
+}
+
+// load reads the state file. The result is empty if the file does not exist.
+func (f *stateFile) load() (saved savedState) {
+	if f.stateDir == "" {
+		return saved
 	}
-	causes, startTimes := map[string]plan.StopCause{}, map[string]time.Time{}
-	for _, w := range d.workloads {
-		for id, cause := range w.planner.StopCausesToSave(userStopCutoff) {
-			causes[id] = cause
-			if cause == plan.CauseUnexplainedServerStop {
-				startTimes[id] = w.containers[id].state.StartedAt
-			}
-		}
+	encoded, err := os.ReadFile(filepath.Join(f.stateDir, stateFileName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return saved
 	}
-	idsWithCause := func(cause plan.StopCause) []string {
-		return slices.Sorted(func(yield func(string) bool) {
-			for id, containerCause := range causes {
-				if containerCause == cause && !yield(id) {
-					return
-				}
-			}
-		})
-	}
-	if d.hasSynced {
-		d.deployments.Prune(time.Now())
-		maps.DeleteFunc(d.renames, func(id string, _ rename) bool { return d.workloadByContainer[id] == nil })
-	}
-	state := savedState{
-		StoppedByUser:    idsWithCause(plan.CauseStoppedByUser),
-		Finished:         idsWithCause(plan.CauseCompleted),
-		ServerStartTimes: startTimes,
-		Memory:           d.deployments.Memory(),
-		FormerNames:      d.renames.formerNames(),
-	}
-	previous := d.savedState
-	d.mu.Unlock()
-	isEmpty := len(causes)+len(state.FormerNames) == 0 && state.Memory.IsEmpty()
-	if d.opts.StateDir == "" || (isEmpty && previous == nil) {
-		return
-	}
-	encoded, err := json.Marshal(state)
-	if err == nil && !bytes.Equal(encoded, previous) {
-		err = atomicfile.Write(filepath.Join(d.opts.StateDir, stateFileName), encoded)
+	if err == nil {
+		err = json.Unmarshal(encoded, &saved)
 	}
 	if err != nil {
-		d.opts.Log.Warn("cannot write the state file", "err", fmt.Errorf("writing %s: %w", stateFileName, err))
+		f.log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted",
+			"err", err)
+	}
+	f.written = []byte{} // the next save rewrites the file, even if nothing is left of its content
+	f.startTimes = saved.ServerStartTimes
+	return saved
+}
+
+// save writes the state file if its content has changed.
+func (f *stateFile) save(current *savedState) {
+	if f.stateDir == "" || (current.isEmpty() && f.written == nil) {
 		return
 	}
-	d.mu.Lock()
-	d.savedState = encoded
-	d.savedStartTimes = startTimes
-	d.mu.Unlock()
+	slices.Sort(current.StoppedByUser)
+	slices.Sort(current.Finished)
+	encoded, err := json.Marshal(current)
+	if err == nil && !bytes.Equal(encoded, f.written) {
+		err = atomicfile.Write(filepath.Join(f.stateDir, stateFileName), encoded)
+	}
+	if err != nil {
+		f.log.Warn("cannot write the state file", "err", fmt.Errorf("writing %s: %w", stateFileName, err))
+		return
+	}
+	f.written = encoded
+	f.startTimes = current.ServerStartTimes
+}
+
+// isNewlyStarted reports whether one of w's user-created containers is running with a start time that is not
+// in the state file. Such a container was started by the user, and is not left over from a previous run of
+// this process. The caller holds Driver.mu.
+func (f *stateFile) isNewlyStarted(w *workload) bool {
+	for id, info := range w.containers {
+		if !info.state.IsClone && info.state.Status == plan.Running && !info.state.StartedAt.Equal(f.startTimes[id]) {
+			return true
+		}
+	}
+	return false
 }

@@ -31,7 +31,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	defer stop(nil)
 	d.mu.Lock()
 	d.rootCtx = ctx
-	d.restoredStopCauses, d.savedStartTimes = d.loadState()
+	d.loadState()
 	d.mu.Unlock()
 	defer d.wg.Wait()
 	return engine.FollowWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
@@ -215,7 +215,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 		d.deployments.UpdateDependsOn()
 		d.cachedGraph = nil
 		for _, w := range d.workloads {
-			if d.isNewlyStarted(w) { // `compose up` started it before or together with this process
+			if d.stateFile.isNewlyStarted(w) { // `compose up` started it before or together with this process
 				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
 		}
@@ -369,16 +369,4 @@ func (info *containerInfo) matchesListing(listed *container.Summary) bool {
 	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, inspected.NetworkSettings.Networks,
 		func(_, _ *network.EndpointSettings) bool { return true })
 	return sameNetworks && listed.State == inspected.State.Status && slices.Contains(listed.Names, inspected.Name)
-}
-
-// isNewlyStarted reports whether one of w's user-created containers is running with a start time that is not
-// in the state file. Such a container was started by the user, and is not left over from a previous run of
-// this process. The caller holds d.mu.
-func (d *Driver) isNewlyStarted(w *workload) bool {
-	for id, info := range w.containers {
-		if !info.state.IsClone && info.state.Status == plan.Running && !info.state.StartedAt.Equal(d.savedStartTimes[id]) {
-			return true
-		}
-	}
-	return false
 }
