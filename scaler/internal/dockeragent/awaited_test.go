@@ -49,7 +49,7 @@ func (p *deployment) runDatabase() {
 
 func (p *deployment) stopDatabase() {
 	p.mu.Lock()
-	p.workloadByName["db"].planner.Scale(time.Now(), 0, nil)
+	p.inventory.workloadByName["db"].planner.Scale(time.Now(), 0, nil)
 	p.mu.Unlock()
 	p.exit("db", 0)
 }
@@ -131,7 +131,7 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		p.create("web", "migrate"+awaitsCompletion)
 		p.start("migrate", "")
 		p.restartAgent()
-		p.reconcile(p.workloadByName["db"]) // as after the first sync
+		p.reconcile(p.inventory.workloadByName["db"]) // as after the first sync
 		p.expectDatabaseNeeded(time.Minute, oneShotRuns)
 	})
 }

@@ -96,7 +96,7 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 
 // findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
 func (d *Driver) findScalable(name string) (*workload, error) {
-	w := d.workloadByName[name]
+	w := d.inventory.workloadByName[name]
 	switch {
 	case w == nil || w.planner.IsOrphaned():
 		return nil, agentapi.ErrUnknownFunction
@@ -115,7 +115,7 @@ func (d *Driver) findScalable(name string) (*workload, error) {
 func (d *Driver) endUserStop(request wire.LocalOperatorWake) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w := d.workloadByName[request.Function]
+	w := d.inventory.workloadByName[request.Function]
 	if w == nil {
 		return agentapi.ErrUnknownFunction
 	}
@@ -132,7 +132,7 @@ func (d *Driver) CopyReplicaLog(
 ) error {
 	d.mu.Lock()
 	var source *containerInfo
-	if active := d.workloadByName[function]; active != nil {
+	if active := d.inventory.workloadByName[function]; active != nil {
 		for _, info := range active.containers {
 			if info.state.Name == replica ||
 				(replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt))) {
@@ -174,7 +174,7 @@ func (d *Driver) Vanished() []wire.LocalVanished {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		if primary := w.primaryContainer(); primary != nil {
 			isRenamed[primary.recreateRemedy()] = true
 		}

@@ -57,7 +57,7 @@ func TestGuessedPortHoldsDependentsOnlyWhileItMayBeRight(t *testing.T) {
 		observe(d, app, db)
 		d.mu.Unlock()
 		d.wg.Wait()
-		w := d.workloadByName["db"]
+		w := d.inventory.workloadByName["db"]
 		w.readiness[db.ID].ScanOtherPorts(t.Context(), w.containers[db.ID].readinessTarget())
 		state := d.publishedState.Workload("db")
 		if strings.Join(state.ReadyFor, " ") != c.want || state.Replicas[0].State != wire.LocalStarting {

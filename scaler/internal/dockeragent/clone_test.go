@@ -43,7 +43,7 @@ func TestContainerFirstSeenRunningIsClonedOnlyIfThatIsSafe(t *testing.T) {
 			defer d.mu.Unlock()
 			d.hasSynced = true
 			d.applyInspection(app.ID, newContainerInfo(app, nil, []string{"proxy"}), true, nil)
-			if got := d.workloadByContainer[app.ID].planner.DesiredReplicas(); got != c.want {
+			if got := d.inventory.workloadByContainer[app.ID].planner.DesiredReplicas(); got != c.want {
 				t.Errorf("desired replicas = %d, want %d", got, c.want)
 			}
 		})

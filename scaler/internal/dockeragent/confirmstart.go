@@ -19,7 +19,7 @@ import (
 func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, target *containerInfo) bool {
 	id, plannedName := target.state.ID, target.state.Name
 	d.mu.Lock()
-	held := d.services[id]
+	held := d.inventory.services[id]
 	isNew := held != nil && held.HasNeverRun
 	mayBeReplaced := a.Kind == plan.Start && d.deployments.MayBeReplaced(time.Now(), id)
 	d.mu.Unlock()
@@ -30,7 +30,7 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	failureText := ""
-	switch current, info := d.services[id], w.containers[id]; {
+	switch current, info := d.inventory.services[id], w.containers[id]; {
 	case ctx.Err() != nil:
 		return false
 	case err != nil:
@@ -59,15 +59,15 @@ func (d *Driver) refreshProject(ctx context.Context, service compose.Key) error 
 	d.mu.Lock()
 	for i := range list {
 		listedNames[list[i].ID] = list[i].Names
-		if d.services[list[i].ID] == nil && isServiceContainer(list[i].Labels) {
+		if d.inventory.services[list[i].ID] == nil && isServiceContainer(list[i].Labels) {
 			ids = append(ids, list[i].ID)
 		}
 	}
 	chain := append(d.deployments.Dependencies(service), service.Service)
-	for id, s := range d.services {
+	for id, s := range d.inventory.services {
 		isCompose1Step := d.deployments.IsCompose1Step(id)
 		mayMatter := isCompose1Step || slices.Contains(chain, s.Service) || !slices.Contains(listedNames[id], "/"+s.name)
-		if s.Project == service.Project && mayMatter && d.inspectProblems[id] == "" {
+		if s.Project == service.Project && mayMatter && d.inventory.inspectProblems[id] == "" {
 			ids = append(ids, id)
 		}
 	}

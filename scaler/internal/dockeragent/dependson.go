@@ -34,7 +34,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		currentEntries:    map[string][]compose.Entry{},
 	}
 	primaries := map[string]*containerInfo{}
-	for name, w := range d.workloadByName {
+	for name, w := range d.inventory.workloadByName {
 		g.functionByName[w.workloadKey] = name
 		g.functionByAlias[d.names[w.service()].Alias()] = name
 		if primary := w.primaryContainer(); primary != nil {
@@ -44,7 +44,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 	}
 	var oneShots []string
 	ownID := d.own.identity().containerID
-	for id, s := range d.services {
+	for id, s := range d.inventory.services {
 		record := d.deployments.DependsOn(s.Key)
 		entries := g.parse(s.Project, record.Combined())
 		for _, entry := range entries {
@@ -189,13 +189,13 @@ func (d *Driver) resolveDependsOn(w *workload, annotations map[string]string) {
 // dependentFunctions returns the other functions that depend on w directly. The caller holds d.mu.
 func (d *Driver) dependentFunctions(w *workload) (dependents []*workload) {
 	g := d.serviceGraph()
-	for name, other := range d.workloadByName {
+	for name, other := range d.inventory.workloadByName {
 		primary := other.primaryContainer()
 		spec := g.services[name].Spec
 		if other == w || primary == nil || spec == nil {
 			continue
 		}
-		usesItsNetwork := primary.networkOwner != nil && d.workloadByContainer[primary.networkOwner.ID] == w
+		usesItsNetwork := primary.networkOwner != nil && d.inventory.workloadByContainer[primary.networkOwner.ID] == w
 		if usesItsNetwork || slices.Contains(slices.Concat(spec.DependsOn, g.added[name]), w.functionName) {
 			dependents = append(dependents, other)
 		}

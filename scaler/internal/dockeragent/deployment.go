@@ -28,7 +28,7 @@ func (d *Driver) holdFor(now time.Time, info *containerInfo) plan.Hold {
 	if info.hasProcess() {
 		return plan.Hold{}
 	}
-	return plan.LongestHold(now, d.renames.holdFor(info), d.deployments.Decide(now, info.state.ID).Hold)
+	return plan.LongestHold(now, d.inventory.renames.holdFor(info), d.deployments.Decide(now, info.state.ID).Hold)
 }
 
 // updateHolds passes the holds of w's containers to its planner, and returns when their texts change. A hold that
@@ -54,8 +54,8 @@ func (d *Driver) updateHolds(now time.Time, w *workload) (changesAt []time.Time)
 // containers may be left to Compose, and those that a deployment may need. The caller holds d.mu.
 func (d *Driver) reconcileDeployment(changed compose.Key) {
 	dependencies := d.deployments.Dependencies(changed)
-	for id, s := range d.services {
-		w := d.workloadByContainer[id]
+	for id, s := range d.inventory.services {
+		w := d.inventory.workloadByContainer[id]
 		if s.Project != changed.Project || w == nil {
 			continue
 		}

@@ -295,7 +295,7 @@ func TestCopiedFilesHoldOnlyContainersThatHaveNeverRun(t *testing.T) {
 			c.Config.Labels[compose.LabelDependsOn] = "migrate" + awaitsCompletion
 		})
 		p.restartAgent()
-		w := p.workloadByName["web"]
+		w := p.inventory.workloadByName["web"]
 		w.planner.HasPort = true
 		w.planner.Scale(time.Now(), 2, nil)
 		p.updateHolds(time.Now(), w)
@@ -371,9 +371,9 @@ func TestFunctionRemainsIfRemovalIsSeenBeforeReplacement(t *testing.T) {
 	old.Config.Labels[function.AnnotationHealth] = `{"none": true}`
 	next.Config.Labels[function.AnnotationHealth] = `{"none": true}`
 	observe(d, old)
-	before := d.workloadByName["app"]
+	before := d.inventory.workloadByName["app"]
 	d.refreshContainer(t.Context(), old.ID, false, nil)
-	if got := d.publishedState.Workload("app").ConfigID; got != next.ID || d.workloadByName["app"] != before {
+	if got := d.publishedState.Workload("app").ConfigID; got != next.ID || d.inventory.workloadByName["app"] != before {
 		t.Errorf("after the removal, app has the container %q, want the same function with %q", got, next.ID)
 	}
 }

@@ -52,9 +52,9 @@ func findClient(services map[string]*serviceContainer, name wire.LocalAmbiguousN
 	return client
 }
 
-// ambiguousNamesOf returns the ambiguous names of w's project. The caller holds d.mu.
-func (d *Driver) ambiguousNamesOf(w *workload) (names []wire.LocalAmbiguousName) {
-	for _, name := range d.ambiguousNames {
+// ambiguousNamesOf returns the ambiguous names of w's project. The caller holds Driver.mu.
+func (inv *inventory) ambiguousNamesOf(w *workload) (names []wire.LocalAmbiguousName) {
+	for _, name := range inv.ambiguousNames {
 		if len(names) < maxAmbiguousNames && slices.Contains(name.Projects, w.project) {
 			name.Projects = name.Projects[:min(len(name.Projects), maxAmbiguousProjects)]
 			names = append(names, name)

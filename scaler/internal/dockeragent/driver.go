@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 
@@ -13,11 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Options configures a Driver. Only Log is required.
@@ -57,23 +54,15 @@ type Driver struct {
 	stateFile   *stateFile
 	stopHistory stopHistory
 
-	mu                  sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
-	rootCtx             context.Context
-	hasSynced           bool // the first full sync is complete
-	engineUnreachable   bool // the engine is unreachable, so no actions are started
-	shuttingDown        bool
-	workloads           map[workloadKey]*workload
-	workloadByContainer map[string]*workload         // by container ID
-	workloadByName      map[string]*workload         // by function name
-	services            map[string]*serviceContainer // by container ID
-	deployments         *compose.Tracker
-	renames             renames
-	inspectProblems     map[string]string         // by container ID
-	lenientJobs         map[string][]string       // by function: the jobs that do not wait for it if it has failed
-	cachedGraph         *serviceGraph             // nil if it is outdated
-	ambiguousNames      []wire.LocalAmbiguousName // among the services
-	execs               map[string]execSession    // by exec ID
-	restoredStopCauses  map[string]plan.StopCause // why containers had stopped, by ID, as loaded from the state file
+	mu                sync.Mutex // guards the fields below; only saving names and owners blocks while it is held
+	rootCtx           context.Context
+	hasSynced         bool // the first full sync is complete
+	engineUnreachable bool // the engine is unreachable, so no actions are started
+	shuttingDown      bool
+	deployments       *compose.Tracker
+	lenientJobs       map[string][]string    // by function: the jobs that do not wait for it if it has failed
+	cachedGraph       *serviceGraph          // nil if it is outdated
+	execs             map[string]execSession // by exec ID
 
 	jobDependencies map[compose.Key]*derivedDependencies // by job
 
@@ -81,6 +70,7 @@ type Driver struct {
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
 	addressBook     addressBook
+	inventory       *inventory
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -104,19 +94,14 @@ func New(o Options) (*Driver, error) {
 			stateDir: o.StateDir,
 			log:      o.Log,
 		},
-		stopHistory:         stopHistory{},
-		initialSyncDone:     make(chan struct{}),
-		engineUnreachable:   true,
-		services:            map[string]*serviceContainer{},
-		deployments:         compose.NewTracker(compose.Memory{}),
-		renames:             renames{},
-		inspectProblems:     map[string]string{},
-		execs:               map[string]execSession{},
-		workloads:           map[workloadKey]*workload{},
-		workloadByContainer: map[string]*workload{},
-		workloadByName:      map[string]*workload{},
-		names:               names.Registry{},
-		jobDependencies:     map[compose.Key]*derivedDependencies{},
+		stopHistory:       stopHistory{},
+		inventory:         newInventory(o.Namespace),
+		initialSyncDone:   make(chan struct{}),
+		engineUnreachable: true,
+		deployments:       compose.NewTracker(compose.Memory{}),
+		execs:             map[string]execSession{},
+		names:             names.Registry{},
+		jobDependencies:   map[compose.Key]*derivedDependencies{},
 	}
 	d.inspector = &inspector{
 		engine:    engineClient,
@@ -156,10 +141,7 @@ func New(o Options) (*Driver, error) {
 func (d *Driver) loadState() {
 	saved := d.stateFile.load()
 	d.deployments = compose.NewTracker(saved.Memory)
-	for id, formerName := range saved.FormerNames {
-		d.renames[id] = rename{formerName: formerName}
-	}
-	d.restoredStopCauses = saved.stopCauses()
+	d.inventory.restore(&saved)
 }
 
 // saveState writes the state file if its content has changed. It omits containers that the user appears to
@@ -172,14 +154,14 @@ func (d *Driver) saveState(userStopCutoff time.Time) {
 	}
 	if d.hasSynced {
 		d.deployments.Prune(time.Now())
-		maps.DeleteFunc(d.renames, func(id string, _ rename) bool { return d.workloadByContainer[id] == nil })
+		d.inventory.pruneRenames()
 	}
 	current := &savedState{
 		ServerStartTimes: map[string]time.Time{},
 		Memory:           d.deployments.Memory(),
-		FormerNames:      d.renames.formerNames(),
+		FormerNames:      d.inventory.renames.formerNames(),
 	}
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		current.addStopCauses(w, userStopCutoff)
 	}
 	d.mu.Unlock()

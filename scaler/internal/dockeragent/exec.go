@@ -31,7 +31,7 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
 		return ""
 	}
-	for _, s := range d.services {
+	for _, s := range d.inventory.services {
 		isRunning := s.oneOff != nil && s.oneOff.state.Status == plan.Running
 		if isRunning && now.Sub(s.oneOff.state.StartedAt) < compose.MaxTaskDuration && d.oneOffDependsOn(s.oneOff, w) {
 			return "a container of docker compose run depends on it, which keeps it awake for up to " +

@@ -65,7 +65,7 @@ func (p *deployment) startAgent(stateDir string) {
 	d.deployments.UpdateDependsOn()
 	d.nameInitialWorkloads()
 	d.hasSynced = true
-	d.restoredStopCauses = nil
+	d.inventory.forgetRestoredStopCauses()
 	d.engineUnreachable = false
 	p.Driver = d
 }

@@ -115,7 +115,7 @@ func TestEventsIdentifyUserStops(t *testing.T) {
 		fixture := newEventFixture(t)
 		fixture.shop.State.ExitCode = c.exitCode
 		fixture.sendEvents("shop", 0, c.events)
-		if got := fixture.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.inventory.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %t, want %t", name, got, c.wantUserStop)
 		}
 	}
@@ -139,7 +139,7 @@ func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 		fixture.sendEvents("slow", c.otherSignaledAgo, "kill=15")
 		fixture.sendEvents("slow", c.otherStoppedAgo, "kill=9 die stop")
 		fixture.handleDisconnect()
-		if got := fixture.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.inventory.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %t, want %t", name, got, c.wantUserStop)
 		}
 	}

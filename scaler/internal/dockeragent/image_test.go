@@ -7,10 +7,10 @@ func TestWorkloadHasImage(t *testing.T) {
 	fixture := newEventFixture(t)
 	fixture.shop.Config.Image = "shop:2"
 	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil, nil), true)
-	if len(fixture.workloads) != 1 {
-		t.Fatalf("%d workloads", len(fixture.workloads))
+	if len(fixture.inventory.workloads) != 1 {
+		t.Fatalf("%d workloads", len(fixture.inventory.workloads))
 	}
-	for _, w := range fixture.workloads {
+	for _, w := range fixture.inventory.workloads {
 		if image := w.toWire().Image; image != "shop:2" {
 			t.Errorf("image %q", image)
 		}

@@ -73,7 +73,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	status, _ := json.Marshal(workloads)
 	fmt.Fprintf(transcript, "status: %d components, %s\n", len(components), status)
 	d.wg.Wait()
-	shop := d.workloadByContainer["shop"]
+	shop := d.inventory.workloadByContainer["shop"]
 	d.reconcile(shop) // no change, so no event
 	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)

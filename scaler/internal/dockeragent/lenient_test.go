@@ -44,7 +44,7 @@ func TestPortRangesAndGatewaysWithPrefixAreRead(t *testing.T) {
 	if len(state.Problems) > 0 || !strings.Contains(fmt.Sprint(state.Warnings), want) {
 		t.Errorf("ftp has the problems %q and warnings %q, want only %q", state.Problems, state.Warnings, want)
 	}
-	if got := d.workloadByContainer["ftp"].containers["ftp"].inspected.HostConfig.Memory; got != 1<<53+1 {
+	if got := d.inventory.workloadByContainer["ftp"].containers["ftp"].inspected.HostConfig.Memory; got != 1<<53+1 {
 		t.Errorf("Memory = %d, want %d", got, 1<<53+1)
 	}
 	if id, err := d.inspector.networkCache.CurrentID(t.Context(), d.engine, "n", "old"); id != "new" {

@@ -87,8 +87,8 @@ func TestUnownedNameGoesToOwnProjectAndThenToOldestContainer(t *testing.T) {
 		d.own.discovered.project = ownProject
 		addSleepingService(d, "newer", "app")
 		addSleepingService(d, "older", "app")
-		d.workloadByContainer["older-app"].primaryContainer().createdAt = time.Unix(1, 0)
-		d.workloadByContainer["newer-app"].primaryContainer().createdAt = time.Unix(2, 0)
+		d.inventory.workloadByContainer["older-app"].primaryContainer().createdAt = time.Unix(1, 0)
+		d.inventory.workloadByContainer["newer-app"].primaryContainer().createdAt = time.Unix(2, 0)
 		d.nameInitialWorkloads()
 		if got := d.publishedState.Workload("app").Project; got != want {
 			t.Errorf("with the own project %q, app belongs to %s, want %s", ownProject, got, want)

@@ -1,7 +1,6 @@
 package dockeragent
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -44,16 +43,16 @@ func (d *Driver) dependOnNetworkOwner(w *workload, annotations map[string]string
 	if primary == nil || primary.networkOwner == nil {
 		return
 	}
-	owner := d.workloadByContainer[primary.networkOwner.ID]
+	owner := d.inventory.workloadByContainer[primary.networkOwner.ID]
 	spec, _ := function.Parse(w.name, annotations)
 	if owner != nil && !slices.Contains(spec.DependsOn, owner.functionName) {
 		annotations[function.AnnotationDependsOn] = strings.Join(append(spec.DependsOn, owner.functionName), ",")
 	}
 }
 
-// refreshBorrowers refreshes the containers that use the network of the container ownerID. The caller holds d.mu.
-func (d *Driver) refreshBorrowers(ctx context.Context, ownerID string) {
-	d.refreshMatching(ctx, func(info *containerInfo) bool {
+// borrowersOf returns the containers that use the network of the container ownerID. The caller holds Driver.mu.
+func (inv *inventory) borrowersOf(ownerID string) (ids []string) {
+	return inv.containersWhere(func(info *containerInfo) bool {
 		return info.networkOwner != nil && info.networkOwner.ID == ownerID
 	})
 }

@@ -94,9 +94,9 @@ func (d *Driver) refusalsFor(w *workload) map[names.Address]string {
 func (d *Driver) refreshOwners(w *workload) {
 	for address := range w.refusals {
 		owner := d.addressBook.owners.Owner(address)
-		d.refreshMatching(d.rootCtx, func(info *containerInfo) bool {
+		d.scheduleRefresh(d.rootCtx, d.inventory.containersWhere(func(info *containerInfo) bool {
 			return info.workloadKey().service() == owner.Service && info.isStopped()
-		})
+		})...)
 	}
 }
 
@@ -108,7 +108,7 @@ func (d *Driver) findVacantHosts(now time.Time, claimants map[names.Address][]na
 		if _, isPort := address.Port(); isPort || owner.LeftAt.IsZero() || owner.IsExpired(now) {
 			continue
 		}
-		w := d.workloads[workloadKey{owner.Project, owner.ShortName}]
+		w := d.inventory.workloads[workloadKey{owner.Project, owner.ShortName}]
 		if w == nil || w.planner.IsOrphaned() || w.role == names.Pending || len(claimants[address]) > 0 {
 			hosts = append(hosts, string(address))
 		}

@@ -50,7 +50,7 @@ func TestPodmanSaysWhoStoppedContainer(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.updateContainer("shop", newContainerInfo(shop, nil, nil), true)
-		planner := &d.workloadByContainer["shop"].planner
+		planner := &d.inventory.workloadByContainer["shop"].planner
 		if c.isOwnStop {
 			planner.Scale(time.Now(), 0, nil)
 		}

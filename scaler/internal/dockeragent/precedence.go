@@ -9,10 +9,10 @@ import (
 
 // workloadsByPrecedence orders workloads that are found together. Among those with the same short name, the agent's own
 // project comes first, and then the oldest container. That decides who gets a name that has no recorded owner. The
-// caller holds d.mu.
-func (d *Driver) workloadsByPrecedence(ownProject string) (ordered []*workload) {
+// caller holds Driver.mu.
+func (inv *inventory) workloadsByPrecedence(ownProject string) (ordered []*workload) {
 	byName := map[string][]*workload{}
-	for _, w := range d.workloads {
+	for _, w := range inv.workloads {
 		byName[w.name] = append(byName[w.name], w)
 	}
 	// In reverse, a container named app.wiki gets that name before it becomes the qualified name of app.

@@ -14,7 +14,7 @@ import (
 // publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
 // warnings. The caller holds d.mu.
 func (d *Driver) publishWorkload(w *workload) {
-	if d.workloadByName[w.functionName] != w { // not named yet, or removed
+	if d.inventory.workloadByName[w.functionName] != w { // not named yet, or removed
 		return
 	}
 	if !w.currentClaim().equal(w.claim) {
@@ -32,7 +32,7 @@ func (d *Driver) publishWorkload(w *workload) {
 	if w.holdWarning != "" {
 		state.Warnings = append(state.Warnings, w.holdWarning)
 	}
-	state.Warnings = append(state.Warnings, d.inspectWarnings(w)...)
+	state.Warnings = append(state.Warnings, d.inventory.inspectWarnings(w)...)
 	state.ReadyFor = d.readyFor(w)
 	state.FailedFor = d.failedFor(w)
 	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
@@ -45,9 +45,9 @@ func (d *Driver) publishWorkload(w *workload) {
 	d.recordSleep(w, &state)
 	state.Busy = d.busyReason(w, time.Now())
 	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
-	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.sidecarReason(w))
+	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.inventory.sidecarReason(w))
 	state.HeldByDeployment = w.holdWarning
-	state.AmbiguousNames = d.ambiguousNamesOf(w)
+	state.AmbiguousNames = d.inventory.ambiguousNamesOf(w)
 	d.describeReachability(w, &state)
 	if !d.publishedState.Publish(state) {
 		return
@@ -76,7 +76,7 @@ func (d *Driver) publishWorkload(w *workload) {
 // depend on it, or it on them. The caller holds d.mu.
 func (d *Driver) republishAll() {
 	d.cachedGraph = nil
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		d.publishWorkload(w)
 	}
 	d.runs.RequestSync()
@@ -86,11 +86,11 @@ func (d *Driver) republishAll() {
 // not running. The caller holds d.mu.
 func (d *Driver) nameInitialWorkloads() {
 	for service := range d.names {
-		if !service.IsJob() && d.workloads[workloadKey{service.Project, service.ShortName}] == nil {
+		if !service.IsJob() && d.inventory.workloads[workloadKey{service.Project, service.ShortName}] == nil {
 			d.recordGone(service)
 		}
 	}
-	for _, w := range d.workloadsByPrecedence(d.own.identity().project) {
+	for _, w := range d.inventory.workloadsByPrecedence(d.own.identity().project) {
 		d.names.Add(w.service(), d.opts.Namespace)
 	}
 	d.applyNames()
@@ -100,7 +100,7 @@ func (d *Driver) nameInitialWorkloads() {
 func (d *Driver) applyNames() {
 	d.saveNames()
 	hasChanged := false
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		entry := d.names[w.service()]
 		if w.role == entry.Role {
 			continue
@@ -108,9 +108,7 @@ func (d *Driver) applyNames() {
 		if w.functionName != entry.FunctionName() {
 			d.unpublish(w)
 		}
-		w.role = entry.Role
-		w.functionName = entry.FunctionName()
-		d.workloadByName[w.functionName] = w
+		d.inventory.setName(w, entry)
 		hasChanged = true
 		if w.role == names.Duplicate {
 			d.opts.Log.Info("short name belongs to another project", "fn", w.functionName, "name", w.name)
@@ -124,7 +122,7 @@ func (d *Driver) applyNames() {
 // unpublish removes w's function. The caller holds d.mu.
 func (d *Driver) unpublish(w *workload) {
 	d.publishedState.Delete(w.functionName)
-	delete(d.workloadByName, w.functionName)
+	d.inventory.removeName(w)
 }
 
 // assignAddresses decides who has each host name and edge port, saves that, and publishes the claimants that have
@@ -133,7 +131,7 @@ func (d *Driver) assignAddresses() {
 	now := time.Now()
 	claimants := map[names.Address][]names.Claimant{}
 	hasChanged := map[*workload]bool{}
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		claim := w.currentClaim()
 		hasChanged[w] = !claim.equal(w.claim)
 		w.claim = claim
@@ -146,7 +144,7 @@ func (d *Driver) assignAddresses() {
 	d.saveOwners()
 
 	var toPublish []*workload
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		refusals := d.refusalsFor(w)
 		if len(w.claim.addresses) > 0 && (hasChanged[w] || !maps.Equal(refusals, w.refusals)) {
 			toPublish = append(toPublish, w)

@@ -3,7 +3,6 @@ package dockeragent
 import (
 	"cmp"
 	"strings"
-	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
@@ -63,23 +62,14 @@ func (d *Driver) describeReachability(w *workload, state *wire.LocalWorkload) {
 	}
 	state.SharesAddress = primary.borrowsNetwork()
 	state.Unreachable = primary.unreachable
-	if !primary.hasProcess() && d.isBeingReplaced(w) && d.publishedState.Workload(w.functionName).Unreachable == "" {
+	if !primary.hasProcess() && d.inventory.isBeingReplaced(w) &&
+		d.publishedState.Workload(w.functionName).Unreachable == "" {
 		state.Unreachable = "" // the tool connects the new container a moment later, so calls must keep waiting
 	}
 	state.NoScaleDown = d.noScaleDownReason(w)
 	if advice := d.reachabilityAdvice(w, primary); advice != "" {
 		state.Warnings = append(state.Warnings, advice)
 	}
-}
-
-// isBeingReplaced reports whether a tool has just renamed one of w's containers. The caller holds d.mu.
-func (d *Driver) isBeingReplaced(w *workload) bool {
-	for _, info := range w.containers {
-		if info.state.IsBeingRecreated || time.Now().Before(d.renames.holdFor(info).Until) {
-			return true
-		}
-	}
-	return false
 }
 
 // noScaleDownReason returns why w must keep running, or "". No call wakes an unreachable function, so it may sleep only
@@ -108,7 +98,7 @@ func (d *Driver) noScaleDownReason(w *workload) string {
 func (d *Driver) hasDependentFunction(w *workload) bool {
 	services := d.serviceGraph().services
 	if own := services[w.functionName].Spec; own != nil && own.WakeGroup != "" {
-		for name, other := range d.workloadByName {
+		for name, other := range d.inventory.workloadByName {
 			primary := other.primaryContainer()
 			spec := services[name].Spec
 			if primary != nil && primary.unreachable == "" && spec != nil && spec.WakeGroup == own.WakeGroup {

@@ -117,7 +117,7 @@ func TestAmbiguousNamesAndTheirClients(t *testing.T) {
 		c := containerOnNetwork(step.project, step.service, step.network)
 		d.updateService(c.ID, newContainerInfo(c, nil, nil))
 		var got []string
-		for _, name := range d.ambiguousNames {
+		for _, name := range d.inventory.ambiguousNames {
 			got = append(got, name.Name+"/"+name.Client)
 		}
 		if strings.Join(got, " ") != step.want {

@@ -48,7 +48,7 @@ func (d *Driver) reconcile(w *workload) {
 			w.reconcileTimer = time.AfterFunc(time.Until(slices.MinFunc(deadlines, time.Time.Compare)), func() {
 				d.mu.Lock()
 				defer d.mu.Unlock()
-				if d.workloads[w.workloadKey] == w {
+				if d.inventory.has(w) {
 					d.reconcile(w)
 				}
 			})
@@ -105,10 +105,10 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 
 // removeWorkload deletes a workload that has no containers left. The caller holds d.mu.
 func (d *Driver) removeWorkload(w *workload) {
-	if d.workloads[w.workloadKey] != w { // an action on it has ended after its removal
+	if !d.inventory.has(w) { // an action on it has ended after its removal
 		return
 	}
-	delete(d.workloads, w.workloadKey)
+	d.inventory.remove(w)
 	d.recordGone(w.service())
 	if d.hasSynced {
 		d.assignAddresses()

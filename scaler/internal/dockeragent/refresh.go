@@ -3,16 +3,12 @@ package dockeragent
 import (
 	"cmp"
 	"context"
-	"maps"
-	"reflect"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -24,15 +20,6 @@ func (d *Driver) scheduleRefresh(ctx context.Context, ids ...string) {
 	for _, id := range ids {
 		if d.refreshLocks.addWaiter(id) {
 			d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
-		}
-	}
-}
-
-// refreshMatching refreshes some containers of functions in the background. The caller holds d.mu.
-func (d *Driver) refreshMatching(ctx context.Context, matches func(*containerInfo) bool) {
-	for id, w := range d.workloadByContainer {
-		if matches(w.containers[id]) {
-			d.scheduleRefresh(ctx, id)
 		}
 	}
 }
@@ -81,7 +68,7 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	if afterUpdate != nil {
 		afterUpdate()
 	}
-	if w := d.workloadByContainer[id]; w != nil {
+	if w := d.inventory.workloadByContainer[id]; w != nil {
 		d.reconcile(w)
 	}
 }
@@ -90,7 +77,7 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 // finish in any order, and a function that disappeared for a moment would fail its waiting calls.
 func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
 	d.mu.Lock()
-	removed, w := d.services[removedID], d.workloadByContainer[removedID]
+	removed, w := d.inventory.services[removedID], d.inventory.workloadByContainer[removedID]
 	d.mu.Unlock()
 	if removed == nil || w == nil {
 		return
@@ -100,7 +87,7 @@ func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
 		compose.LabelProject+"="+removed.Project, compose.LabelService+"="+removed.Service)
 	for i := range list {
 		d.mu.Lock()
-		isUnknown := d.services[list[i].ID] == nil && isServiceContainer(list[i].Labels)
+		isUnknown := d.inventory.services[list[i].ID] == nil && isServiceContainer(list[i].Labels)
 		d.mu.Unlock()
 		if isUnknown {
 			d.refreshContainer(ctx, list[i].ID, false, nil)
@@ -111,9 +98,9 @@ func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
 // applyInspection is the second half of refreshContainer. info is nil if the container no longer exists. The caller
 // holds d.mu.
 func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, afterUpdate func()) {
-	previousWorkload := d.workloadByContainer[id]
-	previousService := d.services[id]
-	isUsable, affectsFunctions := d.recordInspectProblem(id, info)
+	previousWorkload := d.inventory.workloadByContainer[id]
+	previousService := d.inventory.services[id]
+	isUsable, affectsFunctions := d.inventory.recordInspectProblem(id, info)
 	if isUsable {
 		affectsFunctions = d.updateService(id, info) || affectsFunctions
 		d.updateContainer(id, info, fullSync)
@@ -121,15 +108,15 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 	if afterUpdate != nil {
 		afterUpdate()
 	}
-	for _, w := range []*workload{previousWorkload, d.workloadByContainer[id]} {
+	for _, w := range []*workload{previousWorkload, d.inventory.workloadByContainer[id]} {
 		if w != nil {
 			d.reconcile(w)
 		}
 	}
-	if s := cmp.Or(d.services[id], previousService); s != nil && d.hasSynced {
+	if s := cmp.Or(d.inventory.services[id], previousService); s != nil && d.hasSynced {
 		d.reconcileDeployment(s.Key)
 	}
-	if d.hasSynced && (affectsFunctions || previousWorkload != d.workloadByContainer[id]) {
+	if d.hasSynced && (affectsFunctions || previousWorkload != d.inventory.workloadByContainer[id]) {
 		d.republishAll()
 	}
 }
@@ -138,15 +125,7 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 // published state of other containers' functions. info is nil if the container is gone. The caller holds d.mu.
 func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions bool) {
 	now := time.Now()
-	var before, after serviceContainer
-	if known := d.services[id]; known != nil {
-		before = *known
-	}
-	delete(d.services, id)
-	if info != nil && isServiceContainer(info.labels) {
-		d.services[id] = newServiceContainer(info)
-		after = *d.services[id]
-	}
+	before, after, hasOtherAmbiguousNames := d.inventory.storeService(id, info)
 	switch {
 	case after.Service == "":
 		d.deployments.Remove(now, id)
@@ -166,12 +145,7 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	mayUseFunctions := len(d.directDependencies(&after)) > 0 || before.oneOff != nil || after.oneOff != nil
 	affectsFunctions = affectsFunctions || (before.state != after.state && mayUseFunctions)
 	affectsFunctions = affectsFunctions || !before.sidecar.startedAt.Equal(after.sidecar.startedAt)
-	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
-		names := findAmbiguousNames(d.services)
-		affectsFunctions = affectsFunctions || !reflect.DeepEqual(names, d.ambiguousNames)
-		d.ambiguousNames = names
-	}
-	return affectsFunctions
+	return affectsFunctions || hasOtherAmbiguousNames
 }
 
 // updateContainer stores a container's current state. info is nil if the container no longer exists. The caller
@@ -183,58 +157,31 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		}
 		info = nil
 	}
-	if old := d.workloadByContainer[id]; old != nil && info != nil {
-		d.renames.record(time.Now(), old.containers[id], info)
-		if old.containers[id].isOnlyListed { // its history was unknown
-			old.planner.RemoveContainer(id)
-			d.cachedGraph = nil
-		}
-	}
-	if old := d.workloadByContainer[id]; old != nil && (info == nil || old.workloadKey != info.workloadKey()) {
-		old.planner.RemoveContainer(id)
-		if r := old.readiness[id]; r != nil {
-			r.Close()
-		}
+	change := d.inventory.storeContainer(id, info)
+	if change.affectsGraph {
 		d.cachedGraph = nil
-		delete(old.containers, id)
-		delete(old.readiness, id)
-		delete(d.workloadByContainer, id)
 	}
 	if info == nil {
-		if d.services[id] == nil {
+		if d.inventory.services[id] == nil {
 			d.refreshLocks.forget(id)
 		}
 		return
 	}
-	w := d.workloads[info.workloadKey()]
-	isNewWorkload := w == nil
-	if isNewWorkload {
-		w = &workload{
-			workloadKey: info.workloadKey(),
-			containers:  map[string]*containerInfo{},
-			readiness:   map[string]*readiness.State{},
-		}
-		d.workloads[w.workloadKey] = w
-	}
-	old := w.containers[id]
-	if old == nil || old.state.Name != info.state.Name || info.state.Status == plan.Removing {
-		d.cachedGraph = nil // the function may have another primary container
-	}
-	d.workloadByContainer[id], w.containers[id] = w, info
+	w := change.workload
 	d.updateReadiness(w, info)
 	info.state.WasReady = w.readiness[id].WasReady
-	info.state.FormerName = d.renames[id].formerName
+	info.state.FormerName = d.inventory.renames[id].formerName
 	w.planner.IdleTimeout = info.idleTimeout()
 	previousReplicas := w.planner.DesiredReplicas()
-	w.planner.Observe(time.Now(), info.state, d.restoredStopCauses[id], fullSync)
+	w.planner.Observe(time.Now(), info.state, d.inventory.restoredStopCauses[id], fullSync)
 	if !d.hasSynced {
 		return
 	}
 	if !info.state.IsClone {
 		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
-			old == nil || old.state.StartedAt.IsZero())
+			change.previous == nil || change.previous.state.StartedAt.IsZero())
 	}
-	if isNewWorkload {
+	if change.isNewWorkload {
 		d.names.Add(w.service(), d.opts.Namespace)
 		d.applyNames()
 	}

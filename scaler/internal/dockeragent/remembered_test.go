@@ -174,7 +174,7 @@ func TestStateFileOfEarlierReleaseOpensWhole(t *testing.T) {
 	d := newInertDriver(t)
 	d.stateFile.stateDir = "testdata/state-5a1969cd"
 	d.loadState()
-	if causes, startTimes := d.restoredStopCauses, d.stateFile.startTimes; len(causes) != 1 || len(startTimes) != 1 {
+	if causes, startTimes := d.inventory.restoredStopCauses, d.stateFile.startTimes; len(causes) != 1 || len(startTimes) != 1 {
 		t.Errorf("loaded causes and start times = %v, %v, want one server", causes, startTimes)
 	}
 	got := d.deployments.Memory().DependsOn[compose.Key{Project: "p", Service: "web"}]
@@ -199,9 +199,9 @@ func TestStateDirectoryOfLastReleaseOpensWhole(t *testing.T) {
 	loaded := savedState{
 		ServerStartTimes: d.stateFile.startTimes,
 		Memory:           d.deployments.Memory(),
-		FormerNames:      d.renames.formerNames(),
+		FormerNames:      d.inventory.renames.formerNames(),
 	}
-	for id, cause := range d.restoredStopCauses {
+	for id, cause := range d.inventory.restoredStopCauses {
 		if cause == plan.CauseStoppedByUser {
 			loaded.StoppedByUser = append(loaded.StoppedByUser, id)
 		}

@@ -50,3 +50,13 @@ func (r renames) formerNames() map[string]string {
 	}
 	return formerNames
 }
+
+// isBeingReplaced reports whether a tool has just renamed one of w's containers. The caller holds Driver.mu.
+func (inv *inventory) isBeingReplaced(w *workload) bool {
+	for _, info := range w.containers {
+		if info.state.IsBeingRecreated || time.Now().Before(inv.renames.holdFor(info).Until) {
+			return true
+		}
+	}
+	return false
+}

@@ -2,8 +2,8 @@ package dockeragent
 
 import (
 	"cmp"
-	"context"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/moby/moby/api/types/container"
@@ -54,25 +54,40 @@ func newServiceContainer(info *containerInfo) *serviceContainer {
 	return s
 }
 
+// storeService stores a container if it belongs to a Compose service, and otherwise forgets it. info is nil if it is
+// gone. before and after are zero while it is not stored.
+func (inv *inventory) storeService(
+	id string, info *containerInfo,
+) (before, after serviceContainer, hasOtherAmbiguousNames bool) {
+	if known := inv.services[id]; known != nil {
+		before = *known
+	}
+	delete(inv.services, id)
+	if info != nil && isServiceContainer(info.labels) {
+		inv.services[id] = newServiceContainer(info)
+		after = *inv.services[id]
+	}
+	if before.name != after.name || !maps.EqualFunc(before.aliases, after.aliases, slices.Equal) {
+		names := findAmbiguousNames(inv.services)
+		hasOtherAmbiguousNames = !reflect.DeepEqual(names, inv.ambiguousNames)
+		inv.ambiguousNames = names
+	}
+	return before, after, hasOtherAmbiguousNames
+}
+
 // servicesToInspect returns the containers of Compose services that are new, changed or gone. After a reconnect,
 // events may have been lost, so it returns all.
-func (d *Driver) servicesToInspect(ctx context.Context, isFirstSyncOfConnection bool) (ids []string, err error) {
-	list, err := d.engine.ListByLabels(ctx, compose.LabelService)
-	if err != nil {
-		return nil, err
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	unlisted := maps.Clone(d.services)
+func (inv *inventory) servicesToInspect(list []container.Summary, isFirstSyncOfConnection bool) (ids []string) {
+	unlisted := maps.Clone(inv.services)
 	for i := range list {
 		c := &list[i]
 		delete(unlisted, c.ID)
-		known := d.services[c.ID]
+		known := inv.services[c.ID]
 		if isServiceContainer(c.Labels) && (isFirstSyncOfConnection || known == nil || !known.matchesListing(c)) {
 			ids = append(ids, c.ID)
 		}
 	}
-	return slices.AppendSeq(ids, maps.Keys(unlisted)), nil
+	return slices.AppendSeq(ids, maps.Keys(unlisted))
 }
 
 func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
@@ -95,7 +110,7 @@ func (d *Driver) directDependencies(s *serviceContainer) []string {
 // dependentServices returns the services that name w in depends_on and are not functions. The caller holds d.mu.
 func (d *Driver) dependentServices(w *workload, onlyRunning bool) (names []string) {
 	primary := w.primaryContainer()
-	for _, s := range d.services {
+	for _, s := range d.inventory.services {
 		isRunning := s.state == container.StateRunning || s.state == container.StateRestarting
 		if s.Project == w.project && (isRunning || !onlyRunning) &&
 			slices.Contains(d.directDependencies(s), primary.labels[compose.LabelService]) {
@@ -114,7 +129,7 @@ func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 		return nil
 	}
 	for _, service := range d.dependentServices(w, false) {
-		keepsItAwake := d.isSidecarOf(w, service) && !primary.pausesToSleep()
+		keepsItAwake := d.inventory.isSidecarOf(w, service) && !primary.pausesToSleep()
 		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) && !keepsItAwake {
 			warnings = append(warnings, function.DependentServiceWarning(service))
 		}

@@ -30,10 +30,10 @@ func (info *containerInfo) asSidecar() (s sidecar) {
 	return s
 }
 
-// sidecarReason names a sidecar that would break if w went to sleep, or returns "". The caller holds d.mu.
-func (d *Driver) sidecarReason(w *workload) string {
+// sidecarReason names a sidecar that would break if w went to sleep, or returns "". The caller holds Driver.mu.
+func (inv *inventory) sidecarReason(w *workload) string {
 	var service string
-	for _, s := range d.services {
+	for _, s := range inv.services {
 		for _, id := range s.sidecar.ownerIDs {
 			owner := w.containers[id]
 			if owner == nil || owner.pausesToSleep() || owner.spec.ReplicasMin > 0 {
@@ -50,9 +50,9 @@ func (d *Driver) sidecarReason(w *workload) string {
 	return "a stop would break the running service " + service + ", which has joined it with network_mode:, pid: or ipc:"
 }
 
-// isSidecarOf reports whether a service of w's project is a sidecar of w. The caller holds d.mu.
-func (d *Driver) isSidecarOf(w *workload, service string) bool {
-	for _, s := range d.services {
+// isSidecarOf reports whether a service of w's project is a sidecar of w. The caller holds Driver.mu.
+func (inv *inventory) isSidecarOf(w *workload, service string) bool {
+	for _, s := range inv.services {
 		hasJoined := slices.ContainsFunc(s.sidecar.ownerIDs[:], func(id string) bool { return w.containers[id] != nil })
 		if s.Service == service && hasJoined {
 			return true

@@ -40,26 +40,26 @@ func (in *inspector) describeUninspectable(ctx context.Context, id string, inspe
 }
 
 // recordInspectProblem notes whether a container could be inspected. info is nil if it is gone. A failure may be brief,
-// so it returns false if info must not replace the result of an earlier inspection. The caller holds d.mu.
-func (d *Driver) recordInspectProblem(id string, info *containerInfo) (isUsable, hasChanged bool) {
-	before := d.inspectProblems[id]
+// so it returns false if info must not replace the result of an earlier inspection. The caller holds Driver.mu.
+func (inv *inventory) recordInspectProblem(id string, info *containerInfo) (isUsable, hasChanged bool) {
+	before := inv.inspectProblems[id]
 	if info == nil || !info.isOnlyListed {
-		delete(d.inspectProblems, id)
+		delete(inv.inspectProblems, id)
 		return true, before != ""
 	}
-	d.inspectProblems[id] = info.problems[0]
+	inv.inspectProblems[id] = info.problems[0]
 	hasChanged = before != info.problems[0]
-	if w := d.workloadByContainer[id]; w != nil {
+	if w := inv.workloadByContainer[id]; w != nil {
 		return w.containers[id].isOnlyListed, hasChanged
 	}
-	return d.services[id] == nil || d.services[id].isOnlyListed, hasChanged
+	return inv.services[id] == nil || inv.services[id].isOnlyListed, hasChanged
 }
 
 // inspectWarnings returns the problems of w's containers, and of the other containers of its project that are not
-// functions, and so have no status of their own. The caller holds d.mu.
-func (d *Driver) inspectWarnings(w *workload) (warnings []string) {
-	for id, problem := range d.inspectProblems {
-		owner, service := d.workloadByContainer[id], d.services[id]
+// functions, and so have no status of their own. The caller holds Driver.mu.
+func (inv *inventory) inspectWarnings(w *workload) (warnings []string) {
+	for id, problem := range inv.inspectProblems {
+		owner, service := inv.workloadByContainer[id], inv.services[id]
 		isNeighbor := owner == nil && service != nil && service.Project == w.project
 		if (owner == w || isNeighbor) && !slices.Contains(w.problems(), problem) {
 			warnings = append(warnings, problem)

@@ -39,7 +39,7 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []agentapi.Consum
 	if d.engineUnreachable {
 		return nil
 	}
-	for name, w := range d.workloadByName {
+	for name, w := range d.inventory.workloadByName {
 		for _, r := range w.planner.Replicas() {
 			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].WasReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.

@@ -19,7 +19,7 @@ func (w *workload) isKeptStopped() bool { return !w.planner.KeptStoppedSince().I
 func (d *Driver) endStopsByCompose(now time.Time, c compose.Container) bool {
 	dependents := d.deployments.StoppedFor(c)
 	for _, key := range dependents {
-		if w := d.workloads[workloadKey{key.Project, key.Service}]; w != nil {
+		if w := d.inventory.workloads[workloadKey{key.Project, key.Service}]; w != nil {
 			w.planner.EndRecentStops(now)
 		}
 	}

@@ -10,15 +10,13 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -58,7 +56,7 @@ func (d *Driver) handleDisconnect() {
 		Failure: engine.ErrUnreachable.Error(),
 	})
 	shutdownStartedAt := d.stopHistory.estimateShutdownStart(time.Now())
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		w.planner.RecordDisconnect(shutdownStartedAt)
 	}
 }
@@ -118,14 +116,14 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
 	}
-	d.refreshBorrowers(ctx, id)
-	if !d.needsRefresh(id, &e) {
+	d.scheduleRefresh(ctx, d.inventory.borrowersOf(id)...)
+	if !d.inventory.needsRefresh(id, &e) {
 		return
 	}
 	if e.Type == events.ContainerEventType && isServiceContainer(e.Actor.Attributes) {
-		d.deployments.RecordEvent(time.Now(), toComposeEvent(&e, d.services[id]))
+		d.deployments.RecordEvent(time.Now(), toComposeEvent(&e, d.inventory.services[id]))
 	}
-	if w := d.workloadByContainer[id]; w != nil {
+	if w := d.inventory.workloadByContainer[id]; w != nil {
 		switch e.Action { // the others only trigger a refresh
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
@@ -146,40 +144,22 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	d.scheduleRefresh(ctx, id)
 }
 
-// needsRefresh reports whether an event may have changed what the agent knows of a container. The caller holds d.mu.
-func (d *Driver) needsRefresh(id string, e *events.Message) bool {
-	if e.Type != events.NetworkEventType {
-		isHealthEvent := strings.HasPrefix(string(e.Action), string(events.ActionHealthStatus))
-		if known := d.services[id]; isHealthEvent && known != nil && !known.AwaitsHealth {
-			return engine.IsContainerEventWithLabel(e, label.Function) // Podman reports every check
-		}
-		return engine.IsContainerEventWithLabel(e, label.Function) || isServiceContainer(e.Actor.Attributes)
-	}
-	// Every container start causes a network event. Such an event matters only if it changes the addresses of a
-	// running container, or may have fixed a configuration problem.
-	if w := d.workloadByContainer[id]; w != nil {
-		info := w.containers[id]
-		isBeingConnected := info.state.Status == plan.Created && info.unreachable != ""
-		return info.hasProcess() || isBeingConnected || len(info.problems) > 0
-	}
-	return d.services[id] != nil
-}
-
 // syncAll lists all function containers and refreshes those that may have changed.
 func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) error {
 	list, err := d.engine.ListByLabels(ctx, label.Function)
 	if err != nil {
 		return err
 	}
-	ids, err := d.servicesToInspect(ctx, isFirstSyncOfConnection)
+	serviceList, err := d.engine.ListByLabels(ctx, compose.LabelService)
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
-	ids = append(ids, d.containersToInspect(list, isFirstSyncOfConnection)...)
+	ids := d.inventory.servicesToInspect(serviceList, isFirstSyncOfConnection)
+	ids = append(ids, d.inventory.containersToInspect(list, isFirstSyncOfConnection)...)
 	if d.hasSynced { // these inspections may hang, and must not delay the events of other containers
-		ids = slices.DeleteFunc(ids, func(id string) bool { return d.inspectProblems[id] != "" })
-		for id := range d.inspectProblems {
+		ids = slices.DeleteFunc(ids, func(id string) bool { return d.inventory.inspectProblems[id] != "" })
+		for id := range d.inventory.inspectProblems {
 			d.scheduleRefresh(ctx, id)
 		}
 	}
@@ -206,7 +186,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	defer d.mu.Unlock()
 	if !isFirstSyncOfConnection {
 		d.assignAddresses() // an owner's time to return may have ended
-		for _, w := range d.workloads {
+		for _, w := range d.inventory.workloads {
 			d.publishWorkload(w) // a sleeping function's published state also depends on other functions
 		}
 		return nil
@@ -214,7 +194,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	if !d.hasSynced {
 		d.deployments.UpdateDependsOn()
 		d.cachedGraph = nil
-		for _, w := range d.workloads {
+		for _, w := range d.inventory.workloads {
 			if d.stateFile.isNewlyStarted(w) { // `compose up` started it before or together with this process
 				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
@@ -228,15 +208,15 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	}
 	d.engineUnreachable = false
 	d.hasSynced = true
-	d.restoredStopCauses = map[string]plan.StopCause{}
-	for _, w := range d.workloads {
+	d.inventory.forgetRestoredStopCauses()
+	for _, w := range d.inventory.workloads {
 		w.planner.RecordReconnect()
 	}
-	for _, w := range d.workloads {
+	for _, w := range d.inventory.workloads {
 		d.reconcile(w)
 	}
 	d.opts.Log.Info("containers synced",
-		"functions", len(d.workloadByName), "containers", len(d.workloadByContainer))
+		"functions", len(d.inventory.workloadByName), "containers", len(d.inventory.workloadByContainer))
 	return nil
 }
 
@@ -248,9 +228,9 @@ func (d *Driver) followNetworks(ctx context.Context, e *events.Message) {
 	d.inspector.forgetNetworks()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.refreshMatching(ctx, func(info *containerInfo) bool {
+	d.scheduleRefresh(ctx, d.inventory.containersWhere(func(info *containerInfo) bool {
 		return info.inspected.NetworkSettings.Networks[e.Actor.Attributes["name"]] != nil
-	})
+	})...)
 }
 
 // followOwnContainer notices if e shows that SlimFaas has another restart policy, or has joined or left a network. It
@@ -265,7 +245,7 @@ func (d *Driver) followOwnContainer(ctx context.Context, e *events.Message) erro
 	d.runs.RequestSync() // makes it inspect every run
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.refreshMatching(ctx, func(*containerInfo) bool { return true })
+	d.scheduleRefresh(ctx, slices.Collect(maps.Keys(d.inventory.workloadByContainer))...)
 	return nil
 }
 
@@ -281,7 +261,7 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w := d.workloadByContainer[e.Actor.ID]
+	w := d.inventory.workloadByContainer[e.Actor.ID]
 	command, isStart := strings.CutPrefix(string(e.Action), string(events.ActionExecStart)+":")
 	session, isKnown := d.execs[execID]
 	wasCounted := isKnown && !session.isHealthCheck
@@ -302,7 +282,7 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 func (d *Driver) syncExecs(ctx context.Context) {
 	sessions := map[string]execSession{}
 	d.mu.Lock()
-	for id, w := range d.workloadByContainer {
+	for id, w := range d.inventory.workloadByContainer {
 		for _, execID := range w.containers[id].inspected.ExecIDs {
 			sessions[execID] = execSession{containerID: id, startedAt: time.Now()}
 		}
@@ -325,48 +305,8 @@ func (d *Driver) syncExecs(ctx context.Context) {
 	defer d.mu.Unlock()
 	d.execs = running
 	for _, session := range sessions {
-		if w := d.workloadByContainer[session.containerID]; w != nil {
+		if w := d.inventory.workloadByContainer[session.containerID]; w != nil {
 			d.publishWorkload(w)
 		}
 	}
-}
-
-// containersToInspect returns the containers that a full sync must inspect: the listed ones, and known ones
-// that are no longer listed. Inspecting sleeping containers would be most of an idle agent's work, so they
-// are skipped if the listing matches what is known. After a reconnect, events may have been lost, and nothing
-// is skipped. The caller holds d.mu.
-func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConnection bool) (ids []string) {
-	listed := make(map[string]bool, len(list))
-	for i := range list {
-		id := list[i].ID
-		listed[id] = true
-		w := d.workloadByContainer[id]
-		if w == nil && !isFirstSyncOfConnection && !label.InNamespace(list[i].Labels, d.opts.Namespace) {
-			continue // it belongs to another installation, and labels never change
-		}
-		// Neither an event nor the listing shows the failed start that ends a user's stop.
-		if isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) || w.isKeptStopped() ||
-			!w.containers[id].matchesListing(&list[i]) {
-			ids = append(ids, id)
-		}
-	}
-	for id := range d.workloadByContainer {
-		if !listed[id] {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
-// matchesListing reports whether the container has no problems, and listed shows its known state, name and
-// networks.
-func (info *containerInfo) matchesListing(listed *container.Summary) bool {
-	inspected := info.inspected
-	hasProblems := len(info.problems) > 0 || info.missingProjectDir != ""
-	if hasProblems || listed.NetworkSettings == nil || inspected.NetworkSettings == nil {
-		return false
-	}
-	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, inspected.NetworkSettings.Networks,
-		func(_, _ *network.EndpointSettings) bool { return true })
-	return sameNetworks && listed.State == inspected.State.Status && slices.Contains(listed.Names, inspected.Name)
 }

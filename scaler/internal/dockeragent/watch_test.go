@@ -51,7 +51,7 @@ func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 		test.modify(&listed, info)
 		d.mu.Lock()
 		d.updateContainer("shop", info, true)
-		got := d.containersToInspect([]listEntry{listed}, test.isFirstSyncOfConnection)
+		got := d.inventory.containersToInspect([]listEntry{listed}, test.isFirstSyncOfConnection)
 		d.mu.Unlock()
 		if !slices.Equal(got, test.wantInspected) {
 			t.Errorf("%s: %q are inspected, want %q", name, got, test.wantInspected)

@@ -104,3 +104,13 @@ func (w *workload) oldestCreationTime() (oldest time.Time) {
 	}
 	return oldest
 }
+
+// removeContainer forgets a container, and ends its probes.
+func (w *workload) removeContainer(id string) {
+	w.planner.RemoveContainer(id)
+	if r := w.readiness[id]; r != nil {
+		r.Close()
+	}
+	delete(w.containers, id)
+	delete(w.readiness, id)
+}
