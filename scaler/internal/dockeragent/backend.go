@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -151,7 +152,7 @@ func (d *Driver) CopyReplicaLog(
 func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.names.Settle(claim.Function, claim.Granted)
+	d.naming.settle(claim)
 	d.applyNames()
 	d.runs.RequestSync() // the name may be a job's
 }
@@ -160,7 +161,7 @@ func (d *Driver) SettleClaim(claim wire.LocalClaim) {
 func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	project, err = d.names.Release(request.Name, request.Project)
+	project, err = d.naming.release(request)
 	if errors.Is(err, names.ErrNotOwned) {
 		return "", agentapi.ErrUnknownFunction
 	}
@@ -173,25 +174,5 @@ func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err err
 func (d *Driver) Vanished() []wire.LocalVanished {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
-	for _, w := range d.inventory.workloads {
-		if primary := w.primaryContainer(); primary != nil {
-			isRenamed[primary.recreateRemedy()] = true
-		}
-	}
-	vanished := []wire.LocalVanished{}
-	for _, e := range d.names.Entries() {
-		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
-			continue
-		}
-		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
-			e.FunctionName(), e.Remedy)
-		vanished = append(vanished, wire.LocalVanished{
-			Name:   e.FunctionName(),
-			Alias:  e.Alias(),
-			Note:   note,
-			Remedy: e.Remedy,
-		})
-	}
-	return vanished
+	return d.naming.vanished(maps.Values(d.inventory.workloads))
 }

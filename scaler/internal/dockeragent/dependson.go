@@ -36,7 +36,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 	primaries := map[string]*containerInfo{}
 	for name, w := range d.inventory.workloadByName {
 		g.functionByName[w.workloadKey] = name
-		g.functionByAlias[d.names[w.service()].Alias()] = name
+		g.functionByAlias[d.naming.entryOf(w).Alias()] = name
 		if primary := w.primaryContainer(); primary != nil {
 			primaries[name] = primary
 			g.functionByService[workloadKey{w.project, primary.labels[compose.LabelService]}] = name

@@ -11,7 +11,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -66,11 +65,9 @@ type Driver struct {
 
 	jobDependencies map[compose.Key]*derivedDependencies // by job
 
-	names           names.Registry
-	savedNames      []names.Entry // as last written to the names file
-	hasUnsavedNames bool
-	addressBook     addressBook
-	inventory       *inventory
+	addressBook addressBook
+	inventory   *inventory
+	naming      *naming
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -100,7 +97,6 @@ func New(o Options) (*Driver, error) {
 		engineUnreachable: true,
 		deployments:       compose.NewTracker(compose.Memory{}),
 		execs:             map[string]execSession{},
-		names:             names.Registry{},
 		jobDependencies:   map[compose.Key]*derivedDependencies{},
 	}
 	d.inspector = &inspector{
@@ -109,7 +105,7 @@ func New(o Options) (*Driver, error) {
 		namespace: o.Namespace,
 		own:       d.own,
 	}
-	if err := d.loadNames(); err != nil {
+	if d.naming, err = loadNaming(o); err != nil {
 		return nil, err
 	}
 	if err := d.loadOwners(); err != nil {
@@ -149,9 +145,7 @@ func (d *Driver) loadState() {
 // itself.
 func (d *Driver) saveState(userStopCutoff time.Time) {
 	d.mu.Lock()
-	if d.hasUnsavedNames {
-		d.saveNames()
-	}
+	d.naming.flush()
 	if d.hasSynced {
 		d.deployments.Prune(time.Now())
 		d.inventory.pruneRenames()

@@ -54,5 +54,5 @@ func (d *Driver) oneOffDependsOn(oneOff *containerInfo, w *workload) bool {
 		compose.LabelDependsOn: oneOff.labels[compose.LabelDependsOn],
 	}
 	dependencies := d.serviceGraph().dependenciesOfTask(labels, spec.DependsOn)
-	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.names[w.service()].Alias())
+	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.naming.entryOf(w).Alias())
 }

@@ -23,9 +23,19 @@ import (
 // newDriverWithFakeEngine returns a driver whose engine is an HTTP handler. The driver is not started.
 func newDriverWithFakeEngine(t *testing.T, handler http.HandlerFunc) *Driver {
 	t.Helper()
+	return newDriverIn(t, "", handler)
+}
+
+// newDriverIn is newDriverWithFakeEngine with a state directory.
+func newDriverIn(t *testing.T, stateDir string, handler http.HandlerFunc) *Driver {
+	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
-	d, err := New(Options{Host: "tcp://" + server.Listener.Addr().String(), Log: slog.New(slog.DiscardHandler)})
+	d, err := New(Options{
+		Host:     "tcp://" + server.Listener.Addr().String(),
+		StateDir: stateDir,
+		Log:      slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

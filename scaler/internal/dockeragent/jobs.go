@@ -3,13 +3,10 @@ package dockeragent
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/runs"
 )
 
@@ -71,8 +68,7 @@ func (d *Driver) hasFunctions(project string) bool {
 	return false
 }
 
-// NameJobs implements runs.Agent. Among new jobs, the agent's own project takes precedence, and then the oldest
-// container.
+// NameJobs implements runs.Agent.
 func (d *Driver) NameJobs(ctx context.Context, found []*runs.Template) (named []*runs.Template, err error) {
 	if len(found) > 0 {
 		select {
@@ -83,42 +79,7 @@ func (d *Driver) NameJobs(ctx context.Context, found []*runs.Template) (named []
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	ownProject := d.own.identity().project
-	slices.SortFunc(found, func(a, b *runs.Template) int {
-		return cmp.Or(
-			trueFirst(!a.IsBeingRecreated(), !b.IsBeingRecreated()),
-			trueFirst(a.Service().Project == ownProject, b.Service().Project == ownProject),
-			cmp.Compare(a.SourceContainer.Created, b.SourceContainer.Created),
-		)
-	})
-	byService := map[names.Service]*runs.Template{}
-	for _, t := range found {
-		switch first := byService[t.Service()]; {
-		case first == nil:
-			byService[t.Service()] = t
-		case !t.IsBeingRecreated():
-			first.Problems = append(first.Problems,
-				fmt.Sprintf("container %s has the same name and is ignored; give it a unique name with the label %s",
-					t.SourceContainer.Name[1:], label.App))
-		}
-	}
-	for service := range d.names {
-		if service.IsJob() && byService[service] == nil {
-			d.recordGone(service)
-		}
-	}
-	for _, t := range found {
-		if entry := d.names[t.Service()]; entry == nil || !entry.Exists() {
-			d.names.Add(t.Service(), d.opts.Namespace)
-			d.hasUnsavedNames = true
-		}
-	}
-	if d.hasUnsavedNames {
-		d.saveNames()
-	}
-	for service, t := range byService {
-		named = append(named, t.WithNames(d.names[service])...)
-	}
+	named = d.naming.nameJobs(found, d.own.identity().project)
 	d.updateLenientJobs(named)
 	return named, nil
 }

@@ -21,7 +21,13 @@ import (
 // newInertDriver returns a driver that sends nothing to the engine, because its context is already canceled.
 func newInertDriver(t *testing.T) *Driver {
 	t.Helper()
-	d := newDriverWithFakeEngine(t, http.NotFound)
+	return newInertDriverIn(t, "")
+}
+
+// newInertDriverIn is newInertDriver with a state directory.
+func newInertDriverIn(t *testing.T, stateDir string) *Driver {
+	t.Helper()
+	d := newDriverIn(t, stateDir, http.NotFound)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	d.rootCtx = canceled
@@ -93,8 +99,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 // Other releases write and read this file. Loading and saving it must reproduce the same bytes.
 func TestStateFileJSONIsStable(t *testing.T) {
 	t.Parallel()
-	d := newInertDriver(t)
-	d.stateFile.stateDir = "testdata/state"
+	d := newInertDriverIn(t, "testdata/state")
 	d.loadState()
 	for _, name := range []string{"shop", "task", "web"} {
 		d.updateContainer(name, exitedContainer(name), true)

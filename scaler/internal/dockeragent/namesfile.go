@@ -17,25 +17,25 @@ import (
 // namesFileName is the file in the state directory that holds a JSON array of names.Entry.
 const namesFileName = "names.json"
 
-// loadNames reads the names file, if there is one. A damaged file is an error, because names could otherwise pass to
+// load reads the names file, if there is one. A damaged file is an error, because names could otherwise pass to
 // other projects.
-func (d *Driver) loadNames() error {
-	if d.opts.StateDir == "" {
+func (n *naming) load() error {
+	if n.stateDir == "" {
 		return nil
 	}
-	path := filepath.Join(d.opts.StateDir, namesFileName)
+	path := filepath.Join(n.stateDir, namesFileName)
 	encoded, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {
-		err = json.Unmarshal(encoded, &d.savedNames)
+		err = json.Unmarshal(encoded, &n.savedNames)
 	}
 	if err != nil {
 		return fmt.Errorf("reading %s: %w; %s", path, err, stateFileRemedy(err, "short names"))
 	}
-	for _, entry := range d.savedNames {
-		d.names[entry.Service] = &entry
+	for _, entry := range n.savedNames {
+		n.registry[entry.Service] = &entry
 	}
 	return nil
 }
@@ -49,23 +49,36 @@ func stateFileRemedy(err error, content string) string {
 	return "restore the file, or delete it to assign all " + content + " anew"
 }
 
-// saveNames writes the names file if its content has changed. After a failure, saveState tries again. The caller
-// holds d.mu, so that a name is on disk before it is published.
-func (d *Driver) saveNames() {
-	d.hasUnsavedNames = false
-	entries := d.names.Entries()
+// save writes the names file if its content has changed. After a failure, Driver.saveState tries again. The caller
+// holds Driver.mu, so that a name is on disk before it is published.
+func (n *naming) save() {
+	n.hasUnsavedNames = false
+	entries := n.registry.Entries()
 	isEqual := func(a, b names.Entry) bool { return reflect.DeepEqual(a, b) }
-	if d.opts.StateDir == "" || slices.EqualFunc(entries, d.savedNames, isEqual) {
+	if n.stateDir == "" || slices.EqualFunc(entries, n.savedNames, isEqual) {
 		return
 	}
 	encoded, err := json.Marshal(entries)
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(d.opts.StateDir, namesFileName), encoded)
+		err = atomicfile.Write(filepath.Join(n.stateDir, namesFileName), encoded)
 	}
 	if err != nil {
-		d.opts.Log.Warn("cannot save which project has which name", "err", err)
-		d.hasUnsavedNames = true
+		n.log.Warn("cannot save which project has which name", "err", err)
+		n.hasUnsavedNames = true
 		return
 	}
-	d.savedNames = entries
+	n.savedNames = entries
+}
+
+// flush saves the changes that no publication had to wait for, and those whose save has failed.
+func (n *naming) flush() {
+	if n.hasUnsavedNames {
+		n.save()
+	}
+}
+
+// dropImported removes the host names and ports from the names file, once the owners file has them.
+func (n *naming) dropImported() {
+	n.registry.DropImported()
+	n.save()
 }

@@ -45,16 +45,12 @@ func TestFunctionThatVanishesWhileAgentIsDownKeepsItsName(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	startWith := func(projects ...string) *Driver {
-		d := newInertDriver(t)
-		d.opts.StateDir = dir
-		if err := d.loadNames(); err != nil {
-			t.Fatal(err)
-		}
+		d := newInertDriverIn(t, dir)
 		for _, project := range projects {
 			addSleepingService(d, project, "app", compose.LabelWorkingDir, "/my apps", compose.LabelConfigFiles, "/my apps/a.yml,/b.yml")
 		}
 		d.nameInitialWorkloads()
-		d.saveNames()
+		d.naming.save()
 		return d
 	}
 	startWith("blog", "photos")
@@ -66,7 +62,7 @@ func TestFunctionThatVanishesWhileAgentIsDownKeepsItsName(t *testing.T) {
 	if got := d.Vanished(); len(got) != 1 || !strings.HasSuffix(got[0].Note, command) {
 		t.Errorf("vanished: %+v, want one with %s", got, command)
 	}
-	entry := d.names[workloadKey{"blog", "app"}.service()]
+	entry := d.naming.registry[workloadKey{"blog", "app"}.service()]
 	entry.GoneAt = entry.GoneAt.Add(-vanishedRetention)
 	if got := d.Vanished(); len(got) > 0 {
 		t.Errorf("vanished after a day: %+v", got)

@@ -75,7 +75,7 @@ func (d *Driver) refusalsFor(w *workload) map[names.Address]string {
 		if owner.Service == w.service() {
 			continue
 		}
-		name := d.names.Describe(owner.Service)
+		name := d.naming.registry.Describe(owner.Service)
 		switch _, isPort := address.Port(); {
 		case !owner.LeftAt.IsZero():
 			refusals[address] = "it belonged to " + name + ", and passes only to a running container; " +
@@ -141,8 +141,8 @@ func (w *workload) refusalsToWire() (hosts map[string]string, ports map[int]stri
 	return hosts, ports
 }
 
-// loadOwners reads the owners file, if there is one, after loadNames. A damaged file is an error, because host names
-// could otherwise pass to other projects.
+// loadOwners reads the owners file, if there is one, after the names file. A damaged file is an error, because host
+// names could otherwise pass to other projects.
 func (d *Driver) loadOwners() error {
 	var owners names.Owners
 	if d.opts.StateDir != "" {
@@ -157,7 +157,7 @@ func (d *Driver) loadOwners() error {
 	}
 	d.addressBook.owners = names.Owners{}
 	maps.Copy(d.addressBook.owners, owners)
-	d.addressBook.owners.Import(d.names)
+	d.addressBook.owners.Import(d.naming.registry)
 	return nil
 }
 
@@ -177,6 +177,5 @@ func (d *Driver) saveOwners() {
 		return
 	}
 	book.savedOwners = book.owners
-	d.names.DropImported()
-	d.saveNames()
+	d.naming.dropImported()
 }

@@ -32,14 +32,7 @@ func addSite(d *Driver, project string) {
 // startWithSites returns an agent that has found the sites of projects, oldest first.
 func startWithSites(t *testing.T, stateDir string, projects ...string) *Driver {
 	t.Helper()
-	d := newInertDriver(t)
-	d.opts.StateDir = stateDir
-	if err := d.loadNames(); err != nil {
-		t.Fatal(err)
-	}
-	if err := d.loadOwners(); err != nil {
-		t.Fatal(err)
-	}
+	d := newInertDriverIn(t, stateDir)
 	for _, project := range projects {
 		addSite(d, project)
 	}
@@ -126,13 +119,9 @@ func TestDamagedOwnersFileIsAnError(t *testing.T) {
 // The agent of 28d79283 wrote this file on a real engine.
 func TestNamesFileWithoutOwnersOpensWhole(t *testing.T) {
 	t.Parallel()
-	d := newInertDriver(t)
-	d.opts.StateDir = "testdata/state-28d79283"
-	if err := d.loadNames(); err != nil {
-		t.Fatal(err)
-	}
+	d := newInertDriverIn(t, "testdata/state-28d79283")
 	want := must[[]byte](t)(os.ReadFile(filepath.Join(d.opts.StateDir, namesFileName)))
-	if got := must[[]byte](t)(json.Marshal(d.names.Entries())); !bytes.Equal(got, want) {
+	if got := must[[]byte](t)(json.Marshal(d.naming.registry.Entries())); !bytes.Equal(got, want) {
 		t.Errorf("loaded names = %s, want %s", got, want)
 	}
 }

@@ -37,12 +37,12 @@ func (d *Driver) publishWorkload(w *workload) {
 	state.FailedFor = d.failedFor(w)
 	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
 	state.Project = w.project
-	state.Alias = d.names[w.service()].Alias()
+	state.Alias = d.naming.entryOf(w).Alias()
 	state.RefusedHosts, state.RefusedPorts = w.refusalsToWire()
 	if w.role == names.Pending {
 		state.ClaimedName = w.name
 	}
-	d.recordSleep(w, &state)
+	d.naming.recordSleep(w, &state)
 	state.Busy = d.busyReason(w, time.Now())
 	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
 	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, d.inventory.sidecarReason(w))
@@ -85,23 +85,16 @@ func (d *Driver) republishAll() {
 // nameInitialWorkloads names the workloads of the first sync, and notes which services vanished while the agent was
 // not running. The caller holds d.mu.
 func (d *Driver) nameInitialWorkloads() {
-	for service := range d.names {
-		if !service.IsJob() && d.inventory.workloads[workloadKey{service.Project, service.ShortName}] == nil {
-			d.recordGone(service)
-		}
-	}
-	for _, w := range d.inventory.workloadsByPrecedence(d.own.identity().project) {
-		d.names.Add(w.service(), d.opts.Namespace)
-	}
+	d.naming.addInitial(d.inventory.workloadsByPrecedence(d.own.identity().project))
 	d.applyNames()
 }
 
-// applyNames saves d.names, and then publishes the workloads whose names have changed. The caller holds d.mu.
+// applyNames saves the names, and then publishes the workloads whose names have changed. The caller holds d.mu.
 func (d *Driver) applyNames() {
-	d.saveNames()
+	d.naming.save()
 	hasChanged := false
 	for _, w := range d.inventory.workloads {
-		entry := d.names[w.service()]
+		entry := d.naming.entryOf(w)
 		if w.role == entry.Role {
 			continue
 		}

@@ -109,7 +109,7 @@ func (d *Driver) removeWorkload(w *workload) {
 		return
 	}
 	d.inventory.remove(w)
-	d.recordGone(w.service())
+	d.naming.recordGone(w.service())
 	if d.hasSynced {
 		d.assignAddresses()
 	}

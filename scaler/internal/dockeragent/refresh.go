@@ -182,7 +182,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 			change.previous == nil || change.previous.state.StartedAt.IsZero())
 	}
 	if change.isNewWorkload {
-		d.names.Add(w.service(), d.opts.Namespace)
+		d.naming.add(w.service())
 		d.applyNames()
 	}
 }

@@ -58,8 +58,7 @@ func TestReplacementWithEmptyLabelKeepsDependencies(t *testing.T) {
 		for _, order := range []string{"new first", "old first", "while the agent is down"} {
 			old := appContainer(0, "db:service_healthy:false", false)
 			db, cache := containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "cache", "own")
-			d := newInertDriver(t)
-			d.stateFile.stateDir = t.TempDir()
+			d := newInertDriverIn(t, t.TempDir())
 			observe(d, db, cache, old)
 			switch order {
 			case "new first":
@@ -70,9 +69,8 @@ func TestReplacementWithEmptyLabelKeepsDependencies(t *testing.T) {
 				observe(d, c.next)
 			default:
 				d.saveState(time.Now())
-				dir := d.stateFile.stateDir
-				d = newInertDriver(t)
-				d.stateFile.stateDir = dir
+				dir := d.opts.StateDir
+				d = newInertDriverIn(t, dir)
 				d.loadState()
 				d.saveState(time.Now()) // it may exit before it has reached the engine
 				observe(d, db, cache, c.next)
@@ -126,8 +124,7 @@ func TestReplacementThatOnlyLacksEntriesKeepsThem(t *testing.T) {
 		"a plain up afterwards":  {[]string{api, cache + "," + api}, "api,cache|"},
 		"an added entry":         {[]string{api, api + "," + db}, "api,db|"},
 	} {
-		d := newInertDriver(t)
-		d.stateFile.stateDir = t.TempDir()
+		d := newInertDriverIn(t, t.TempDir())
 		app := appContainer(0, api+","+cache, false)
 		others := []*container.InspectResponse{
 			containerOnNetwork("wiki", "api", "own"),
@@ -145,8 +142,7 @@ func TestReplacementThatOnlyLacksEntriesKeepsThem(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 		d.saveState(time.Now())
-		restarted := newInertDriver(t)
-		restarted.stateFile.stateDir = d.stateFile.stateDir
+		restarted := newInertDriverIn(t, d.opts.StateDir)
 		restarted.loadState()
 		observe(restarted, append(others, app)...)
 		if got := describeDependencies(restarted); got != c.want {
@@ -171,8 +167,7 @@ func TestRememberedEntryGivesWayToReversedOne(t *testing.T) {
 // The agent of 5a1969cd wrote this file on a real engine.
 func TestStateFileOfEarlierReleaseOpensWhole(t *testing.T) {
 	t.Parallel()
-	d := newInertDriver(t)
-	d.stateFile.stateDir = "testdata/state-5a1969cd"
+	d := newInertDriverIn(t, "testdata/state-5a1969cd")
 	d.loadState()
 	if causes, startTimes := d.inventory.restoredStopCauses, d.stateFile.startTimes; len(causes) != 1 || len(startTimes) != 1 {
 		t.Errorf("loaded causes and start times = %v, %v, want one server", causes, startTimes)
@@ -213,7 +208,7 @@ func TestStateDirectoryOfLastReleaseOpensWhole(t *testing.T) {
 	if got := must[[]byte](t)(json.Marshal(loaded)); !bytes.Equal(got, want) {
 		t.Errorf("loaded state = %s, want %s", got, want)
 	}
-	if len(d.names) != 4 {
-		t.Errorf("loaded names = %v, want 4", d.names)
+	if len(d.naming.registry) != 4 {
+		t.Errorf("loaded names = %v, want 4", d.naming.registry)
 	}
 }

@@ -1,6 +1,8 @@
 package dockeragent
 
 import (
+	"fmt"
+	"iter"
 	"path"
 	"regexp"
 	"strings"
@@ -15,30 +17,55 @@ import (
 // whether its user meant that, or `docker system prune` took it for an unused container.
 const vanishedRetention = 24 * time.Hour
 
-// recordSleep remembers how to bring w back if it is asleep. The caller holds d.mu.
-func (d *Driver) recordSleep(w *workload, state *wire.LocalWorkload) {
+// recordSleep remembers how to bring w back if it is asleep. The caller holds Driver.mu.
+func (n *naming) recordSleep(w *workload, state *wire.LocalWorkload) {
 	remedy := ""
 	isAsleep := state.Wanted == 0 && !state.StoppedByUser && !state.Finished
 	if primary := w.primaryContainer(); primary != nil && isAsleep && !w.lacksProjectDir() {
 		remedy = primary.recreateRemedy()
 	}
-	if entry := d.names[w.service()]; entry.Remedy != remedy {
+	if entry := n.entryOf(w); entry.Remedy != remedy {
 		entry.Remedy = remedy
-		d.hasUnsavedNames = true
+		n.hasUnsavedNames = true
 	}
 }
 
-// recordGone notes that a service has no container. The caller holds d.mu.
-func (d *Driver) recordGone(service names.Service) {
-	entry := d.names[service]
+// recordGone notes that a service has no container. The caller holds Driver.mu.
+func (n *naming) recordGone(service names.Service) {
+	entry := n.registry[service]
 	if entry == nil || !entry.Exists() {
 		return
 	}
 	entry.GoneAt = time.Now()
-	d.hasUnsavedNames = true
+	n.hasUnsavedNames = true
 	if entry.Remedy != "" {
-		d.opts.Log.Info("function was removed while asleep", "fn", entry.FunctionName(), "remedy", entry.Remedy)
+		n.log.Info("function was removed while asleep", "fn", entry.FunctionName(), "remedy", entry.Remedy)
 	}
+}
+
+// vanished returns the functions that were removed while asleep, given the workloads that exist.
+func (n *naming) vanished(workloads iter.Seq[*workload]) []wire.LocalVanished {
+	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
+	for w := range workloads {
+		if primary := w.primaryContainer(); primary != nil {
+			isRenamed[primary.recreateRemedy()] = true
+		}
+	}
+	vanished := []wire.LocalVanished{}
+	for _, e := range n.registry.Entries() {
+		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
+			continue
+		}
+		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
+			e.FunctionName(), e.Remedy)
+		vanished = append(vanished, wire.LocalVanished{
+			Name:   e.FunctionName(),
+			Alias:  e.Alias(),
+			Note:   note,
+			Remedy: e.Remedy,
+		})
+	}
+	return vanished
 }
 
 // recreateRemedy says how to create the container again, from any directory.
