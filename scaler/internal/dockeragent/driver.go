@@ -65,9 +65,10 @@ type Driver struct {
 
 	jobDependencies map[compose.Key]*derivedDependencies // by job
 
-	addressBook addressBook
 	inventory   *inventory
 	naming      *naming
+	addressBook *addressBook
+	vacantHosts []string // as last published
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -108,7 +109,7 @@ func New(o Options) (*Driver, error) {
 	if d.naming, err = loadNaming(o); err != nil {
 		return nil, err
 	}
-	if err := d.loadOwners(); err != nil {
+	if d.addressBook, err = loadAddressBook(o, d.inventory, d.naming); err != nil {
 		return nil, err
 	}
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)

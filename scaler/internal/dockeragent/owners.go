@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -19,11 +20,27 @@ import (
 // ownersFileName is the file in the state directory that holds names.Owners as JSON.
 const ownersFileName = "owners.json"
 
-// addressBook says which service has which host name and edge port.
+// addressBook says which service has which host name and edge port, and keeps that in the owners file. Driver.mu guards
+// it.
 type addressBook struct {
+	stateDir  string // empty if nothing is saved
+	log       *slog.Logger
+	inventory *inventory
+	naming    *naming
+
 	owners      names.Owners
 	savedOwners names.Owners // as last written to the owners file; nil before the first write
-	vacantHosts []string     // as last published
+}
+
+// loadAddressBook returns the owners that the previous agent has saved.
+func loadAddressBook(o Options, inv *inventory, n *naming) (*addressBook, error) {
+	b := &addressBook{
+		stateDir:  o.StateDir,
+		log:       o.Log,
+		inventory: inv,
+		naming:    n,
+	}
+	return b, b.load()
 }
 
 // addressClaim is what a workload asks for. The zero value asks for nothing.
@@ -67,15 +84,51 @@ func (w *workload) currentClaim() addressClaim {
 	}
 }
 
-// refusalsFor says why w does not get some of the addresses that it claims. The caller holds d.mu.
-func (d *Driver) refusalsFor(w *workload) map[names.Address]string {
+// assignment is the result of addressBook.assign.
+type assignment struct {
+	changed     []*workload // the claimants whose claims or refusals have changed
+	vacantHosts []string
+	toInspect   []string // container IDs; see stoppedOwnersOf
+}
+
+// assign decides who has each host name and edge port, saves that, and updates the claim and refusals of each workload.
+func (b *addressBook) assign(now time.Time) (result assignment) {
+	claimants := map[names.Address][]names.Claimant{}
+	hasChanged := map[*workload]bool{}
+	for _, w := range b.inventory.workloads {
+		claim := w.currentClaim()
+		hasChanged[w] = !claim.equal(w.claim)
+		w.claim = claim
+		for _, address := range claim.addresses {
+			claimants[address] = append(claimants[address], claim.claimant)
+		}
+	}
+	b.owners = b.owners.Next(now, claimants)
+	b.save()
+
+	for _, w := range b.inventory.workloads {
+		refusals := b.refusalsFor(w)
+		if len(w.claim.addresses) > 0 && (hasChanged[w] || !maps.Equal(refusals, w.refusals)) {
+			result.changed = append(result.changed, w)
+		}
+		w.refusals = refusals
+		if hasChanged[w] && w.claim.claimant.IsRunning {
+			result.toInspect = append(result.toInspect, b.stoppedOwnersOf(w)...)
+		}
+	}
+	result.vacantHosts = b.findVacantHosts(now, claimants)
+	return result
+}
+
+// refusalsFor says why w does not get some of the addresses that it claims. The caller holds Driver.mu.
+func (b *addressBook) refusalsFor(w *workload) map[names.Address]string {
 	refusals := map[names.Address]string{}
 	for _, address := range w.claim.addresses {
-		owner := d.addressBook.owners.Owner(address)
+		owner := b.owners.Owner(address)
 		if owner.Service == w.service() {
 			continue
 		}
-		name := d.naming.registry.Describe(owner.Service)
+		name := b.naming.registry.Describe(owner.Service)
 		switch _, isPort := address.Port(); {
 		case !owner.LeftAt.IsZero():
 			refusals[address] = "it belonged to " + name + ", and passes only to a running container; " +
@@ -89,40 +142,32 @@ func (d *Driver) refusalsFor(w *workload) map[names.Address]string {
 	return refusals
 }
 
-// refreshOwners inspects the stopped containers of the services that have addresses which w claims. Their directory may
-// be gone, which no event announces. The caller holds d.mu.
-func (d *Driver) refreshOwners(w *workload) {
+// stoppedOwnersOf returns the stopped containers of the services that have addresses which w claims. Their directory
+// may be gone, which no event announces, so they must be inspected. The caller holds Driver.mu.
+func (b *addressBook) stoppedOwnersOf(w *workload) (ids []string) {
 	for address := range w.refusals {
-		owner := d.addressBook.owners.Owner(address)
-		d.scheduleRefresh(d.rootCtx, d.inventory.containersWhere(func(info *containerInfo) bool {
+		owner := b.owners.Owner(address)
+		ids = append(ids, b.inventory.containersWhere(func(info *containerInfo) bool {
 			return info.workloadKey().service() == owner.Service && info.isStopped()
 		})...)
 	}
+	return ids
 }
 
 // findVacantHosts returns the host names that wait for the return of their owner. One that a service has given up waits
-// only if another claims it. The caller holds d.mu.
-func (d *Driver) findVacantHosts(now time.Time, claimants map[names.Address][]names.Claimant) (hosts []string) {
-	for address := range d.addressBook.owners {
-		owner := d.addressBook.owners.Owner(address)
+// only if another claims it. The caller holds Driver.mu.
+func (b *addressBook) findVacantHosts(now time.Time, claimants map[names.Address][]names.Claimant) (hosts []string) {
+	for address := range b.owners {
+		owner := b.owners.Owner(address)
 		if _, isPort := address.Port(); isPort || owner.LeftAt.IsZero() || owner.IsExpired(now) {
 			continue
 		}
-		w := d.inventory.workloads[workloadKey{owner.Project, owner.ShortName}]
+		w := b.inventory.workloads[workloadKey{owner.Project, owner.ShortName}]
 		if w == nil || w.planner.IsOrphaned() || w.role == names.Pending || len(claimants[address]) > 0 {
 			hosts = append(hosts, string(address))
 		}
 	}
 	return hosts
-}
-
-// publishVacantHosts tells the scalers if hosts differ from the last ones. The caller holds d.mu.
-func (d *Driver) publishVacantHosts(hosts []string) {
-	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
-	if !slices.Equal(hosts, d.addressBook.vacantHosts) {
-		d.addressBook.vacantHosts = hosts
-		d.publishedState.PublishVacantHosts(hosts)
-	}
 }
 
 // refusalsToWire splits w's refusals by the kind of address.
@@ -141,12 +186,12 @@ func (w *workload) refusalsToWire() (hosts map[string]string, ports map[int]stri
 	return hosts, ports
 }
 
-// loadOwners reads the owners file, if there is one, after the names file. A damaged file is an error, because host
+// load reads the owners file, if there is one, after the names file. A damaged file is an error, because host
 // names could otherwise pass to other projects.
-func (d *Driver) loadOwners() error {
+func (b *addressBook) load() error {
 	var owners names.Owners
-	if d.opts.StateDir != "" {
-		path := filepath.Join(d.opts.StateDir, ownersFileName)
+	if b.stateDir != "" {
+		path := filepath.Join(b.stateDir, ownersFileName)
 		encoded, err := os.ReadFile(path)
 		if err == nil {
 			err = json.Unmarshal(encoded, &owners)
@@ -155,27 +200,26 @@ func (d *Driver) loadOwners() error {
 			return fmt.Errorf("reading %s: %w; %s", path, err, stateFileRemedy(err, "host names and ports"))
 		}
 	}
-	d.addressBook.owners = names.Owners{}
-	maps.Copy(d.addressBook.owners, owners)
-	d.addressBook.owners.Import(d.naming.registry)
+	b.owners = names.Owners{}
+	maps.Copy(b.owners, owners)
+	b.owners.Import(b.naming.registry)
 	return nil
 }
 
-// saveOwners writes the owners file if its content has changed. After a failure, the next full sync tries again. The
-// caller holds d.mu, so that an owner is on disk before it is published.
-func (d *Driver) saveOwners() {
-	book := &d.addressBook
-	if d.opts.StateDir == "" || book.owners.Equal(book.savedOwners) {
+// save writes the owners file if its content has changed. After a failure, the next full sync tries again. The
+// caller holds Driver.mu, so that an owner is on disk before it is published.
+func (b *addressBook) save() {
+	if b.stateDir == "" || b.owners.Equal(b.savedOwners) {
 		return
 	}
-	encoded, err := json.Marshal(book.owners)
+	encoded, err := json.Marshal(b.owners)
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(d.opts.StateDir, ownersFileName), encoded)
+		err = atomicfile.Write(filepath.Join(b.stateDir, ownersFileName), encoded)
 	}
 	if err != nil {
-		d.opts.Log.Warn("cannot save which project has which host name", "err", err)
+		b.log.Warn("cannot save which project has which host name", "err", err)
 		return
 	}
-	book.savedOwners = book.owners
-	d.naming.dropImported()
+	b.savedOwners = b.owners
+	b.naming.dropImported()
 }

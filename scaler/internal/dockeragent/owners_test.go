@@ -68,12 +68,12 @@ func TestAbsentOwnerKeepsItsAddressesAcrossRestarts(t *testing.T) {
 	d.applyInspection("notes-app", nil, false, nil)
 	for _, d := range []*Driver{d, startWithSites(t, dir, "copy")} {
 		expectRefusals(t, d, "app.copy", "passes only to a running container")
-		if got := d.addressBook.vacantHosts; !slices.Equal(got, contestedHosts) {
+		if got := d.vacantHosts; !slices.Equal(got, contestedHosts) {
 			t.Errorf("vacant hosts = %q, want %q", got, contestedHosts)
 		}
 		addSite(d, "notes")
 		expectRefusals(t, d, "app", "")
-		if got := d.addressBook.vacantHosts; len(got) > 0 {
+		if got := d.vacantHosts; len(got) > 0 {
 			t.Errorf("vacant hosts after the owner's return = %q, want none", got)
 		}
 	}
@@ -84,7 +84,7 @@ func TestHostIsVacantOnlyForTheReturnPeriod(t *testing.T) {
 	d := startWithSites(t, "", "notes")
 	d.applyInspection("notes-app", nil, false, nil)
 	for absence, want := range map[time.Duration]int{names.ReturnPeriod - time.Minute: 2, names.ReturnPeriod + time.Minute: 0} {
-		if got := d.findVacantHosts(time.Now().Add(absence), nil); len(got) != want {
+		if got := d.addressBook.findVacantHosts(time.Now().Add(absence), nil); len(got) != want {
 			t.Errorf("vacant hosts after %v = %q, want %d", absence, got, want)
 		}
 	}
@@ -106,13 +106,12 @@ func TestOwnersInNamesFileAreKept(t *testing.T) {
 
 func TestDamagedOwnersFileIsAnError(t *testing.T) {
 	t.Parallel()
-	d := newInertDriver(t)
-	d.opts.StateDir = t.TempDir()
+	d := newInertDriverIn(t, t.TempDir())
 	if err := os.WriteFile(filepath.Join(d.opts.StateDir, ownersFileName), []byte(`{"a.test": [`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.loadOwners(); err == nil || !strings.Contains(err.Error(), "restore the file") {
-		t.Errorf("loadOwners() = %v, want an error that says to restore the file", err)
+	if _, err := New(d.opts); err == nil || !strings.Contains(err.Error(), "restore the file") {
+		t.Errorf("New() = %v, want an error that says to restore the file", err)
 	}
 }
 

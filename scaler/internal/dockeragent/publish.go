@@ -2,7 +2,6 @@ package dockeragent
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -121,38 +120,22 @@ func (d *Driver) unpublish(w *workload) {
 // assignAddresses decides who has each host name and edge port, saves that, and publishes the claimants that have
 // changed. The caller holds d.mu.
 func (d *Driver) assignAddresses() {
-	now := time.Now()
-	claimants := map[names.Address][]names.Claimant{}
-	hasChanged := map[*workload]bool{}
-	for _, w := range d.inventory.workloads {
-		claim := w.currentClaim()
-		hasChanged[w] = !claim.equal(w.claim)
-		w.claim = claim
-		for _, address := range claim.addresses {
-			claimants[address] = append(claimants[address], claim.claimant)
-		}
-	}
-	book := &d.addressBook
-	book.owners = book.owners.Next(now, claimants)
-	d.saveOwners()
-
-	var toPublish []*workload
-	for _, w := range d.inventory.workloads {
-		refusals := d.refusalsFor(w)
-		if len(w.claim.addresses) > 0 && (hasChanged[w] || !maps.Equal(refusals, w.refusals)) {
-			toPublish = append(toPublish, w)
-		}
-		w.refusals = refusals
-		if hasChanged[w] && w.claim.claimant.IsRunning {
-			d.refreshOwners(w)
-		}
-	}
+	result := d.addressBook.assign(time.Now())
+	d.scheduleRefresh(d.rootCtx, result.toInspect...)
 	// In this order, a host name that changes hands is always either vacant or some function's.
-	slices.SortFunc(toPublish, func(a, b *workload) int { return len(a.refusals) - len(b.refusals) })
-	vacantHosts := d.findVacantHosts(now, claimants)
-	d.publishVacantHosts(slices.Concat(book.vacantHosts, vacantHosts))
-	for _, w := range toPublish {
+	slices.SortFunc(result.changed, func(a, b *workload) int { return len(a.refusals) - len(b.refusals) })
+	d.publishVacantHosts(slices.Concat(d.vacantHosts, result.vacantHosts))
+	for _, w := range result.changed {
 		d.publishWorkload(w)
 	}
-	d.publishVacantHosts(vacantHosts)
+	d.publishVacantHosts(result.vacantHosts)
+}
+
+// publishVacantHosts tells the scalers if hosts differ from the last ones. The caller holds d.mu.
+func (d *Driver) publishVacantHosts(hosts []string) {
+	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
+	if !slices.Equal(hosts, d.vacantHosts) {
+		d.vacantHosts = hosts
+		d.publishedState.PublishVacantHosts(hosts)
+	}
 }
