@@ -19,6 +19,9 @@ import (
 
 var _ agentapi.Names = (*Driver)(nil)
 
+// errKeptStopped refuses a scaler that has not learned of the stop yet.
+var errKeptStopped = fmt.Errorf("%w: it was stopped manually; start it with docker start", agentapi.ErrInvalid)
+
 // Watch implements agentapi.Backend.
 func (d *Driver) Watch() *agentapi.Watcher { return d.publishedState.Watch() }
 

@@ -38,7 +38,7 @@ func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, t
 	case info == nil: // it was removed
 	case info.state.Name != plannedName: // the planner decides anew
 	case isNew && current != nil && !current.HasNeverRun && a.Kind == plan.Start: // Compose has started it
-	case d.holdFor(time.Now(), info).Reason == "":
+	case d.deployments.holdFor(time.Now(), info).Reason == "":
 		return true
 	}
 	d.deployments.CancelAgentStart(a.ID)
@@ -54,23 +54,8 @@ func (d *Driver) refreshProject(ctx context.Context, service compose.Key) error 
 	if err != nil {
 		return err
 	}
-	var ids []string
-	listedNames := map[string][]string{} // by ID
 	d.mu.Lock()
-	for i := range list {
-		listedNames[list[i].ID] = list[i].Names
-		if d.inventory.services[list[i].ID] == nil && isServiceContainer(list[i].Labels) {
-			ids = append(ids, list[i].ID)
-		}
-	}
-	chain := append(d.deployments.Dependencies(service), service.Service)
-	for id, s := range d.inventory.services {
-		isCompose1Step := d.deployments.IsCompose1Step(id)
-		mayMatter := isCompose1Step || slices.Contains(chain, s.Service) || !slices.Contains(listedNames[id], "/"+s.name)
-		if s.Project == service.Project && mayMatter && d.inventory.inspectProblems[id] == "" {
-			ids = append(ids, id)
-		}
-	}
+	ids := d.deployments.containersToConfirm(service, list)
 	d.mu.Unlock()
 	for _, id := range ids {
 		d.refreshContainer(ctx, id, false, nil)

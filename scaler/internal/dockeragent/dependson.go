@@ -30,7 +30,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		functionByAlias:   map[string]string{},
 		functionByService: map[workloadKey]string{},
 		functionByName:    map[workloadKey]string{},
-		deployments:       d.deployments,
+		deployments:       d.deployments.Tracker,
 		currentEntries:    map[string][]compose.Entry{},
 	}
 	primaries := map[string]*containerInfo{}

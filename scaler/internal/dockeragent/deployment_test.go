@@ -298,7 +298,7 @@ func TestCopiedFilesHoldOnlyContainersThatHaveNeverRun(t *testing.T) {
 		w := p.inventory.workloadByName["web"]
 		w.planner.HasPort = true
 		w.planner.Scale(time.Now(), 2, nil)
-		p.updateHolds(time.Now(), w)
+		p.deployments.updateHolds(time.Now(), w)
 		if actions, _ := w.planner.BeginActions(time.Now()); len(actions) != 2 {
 			p.t.Errorf("actions = %+v, want a start and a clone", actions)
 		}

@@ -58,7 +58,6 @@ type Driver struct {
 	hasSynced         bool // the first full sync is complete
 	engineUnreachable bool // the engine is unreachable, so no actions are started
 	shuttingDown      bool
-	deployments       *compose.Tracker
 	lenientJobs       map[string][]string    // by function: the jobs that do not wait for it if it has failed
 	cachedGraph       *serviceGraph          // nil if it is outdated
 	execs             map[string]execSession // by exec ID
@@ -69,6 +68,7 @@ type Driver struct {
 	naming      *naming
 	addressBook *addressBook
 	vacantHosts []string // as last published
+	deployments *deployments
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -96,7 +96,6 @@ func New(o Options) (*Driver, error) {
 		inventory:         newInventory(o.Namespace),
 		initialSyncDone:   make(chan struct{}),
 		engineUnreachable: true,
-		deployments:       compose.NewTracker(compose.Memory{}),
 		execs:             map[string]execSession{},
 		jobDependencies:   map[compose.Key]*derivedDependencies{},
 	}
@@ -112,6 +111,7 @@ func New(o Options) (*Driver, error) {
 	if d.addressBook, err = loadAddressBook(o, d.inventory, d.naming); err != nil {
 		return nil, err
 	}
+	d.deployments = newDeployments(d.inventory)
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{
 		Engine:    engineClient,
@@ -137,7 +137,7 @@ func New(o Options) (*Driver, error) {
 // d.mu.
 func (d *Driver) loadState() {
 	saved := d.stateFile.load()
-	d.deployments = compose.NewTracker(saved.Memory)
+	d.deployments.restore(saved.Memory)
 	d.inventory.restore(&saved)
 }
 

@@ -33,7 +33,7 @@ func (d *Driver) reconcile(w *workload) {
 	if w.lacksProjectDir() { // nothing must wait for it, neither a request nor an exclusive group
 		w.planner.Scale(now, 0, nil)
 	}
-	deadlines := d.updateHolds(now, w)
+	deadlines := d.deployments.updateHolds(now, w)
 	w.deploymentNeed = compose.Need{}
 	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && len(w.problems()) == 0 {
 		actions, nextActionAt := w.planner.BeginActions(now)

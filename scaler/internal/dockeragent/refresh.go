@@ -114,7 +114,9 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 		}
 	}
 	if s := cmp.Or(d.inventory.services[id], previousService); s != nil && d.hasSynced {
-		d.reconcileDeployment(s.Key)
+		for w := range d.deployments.affectedBy(s.Key) {
+			d.reconcile(w)
+		}
 	}
 	if d.hasSynced && (affectsFunctions || previousWorkload != d.inventory.workloadByContainer[id]) {
 		d.republishAll()
@@ -136,7 +138,7 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 	}
 	if before.Service != after.Service && d.hasSynced { // the container is new or gone
 		hasChanged := d.deployments.UpdateDependsOn()
-		affectsFunctions = d.endStopsByCompose(now, after.Container)
+		affectsFunctions = d.deployments.endStopsByCompose(now, after.Container)
 		if hasChanged || !d.deployments.DependsOn(cmp.Or(before.Key, after.Key)).IsEmpty() {
 			d.cachedGraph = nil
 			affectsFunctions = true

@@ -114,3 +114,5 @@ func (w *workload) removeContainer(id string) {
 	delete(w.containers, id)
 	delete(w.readiness, id)
 }
+
+func (w *workload) isKeptStopped() bool { return !w.planner.KeptStoppedSince().IsZero() }
