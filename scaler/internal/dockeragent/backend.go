@@ -46,7 +46,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
-	if reason := d.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
+	if reason := d.dependencies.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
 		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, agentapi.ErrInvalid, reason)
 	}
 	if s.Replicas > 0 && w.isKeptStopped() {

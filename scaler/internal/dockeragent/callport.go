@@ -78,8 +78,8 @@ func (info *containerInfo) portChoiceWarnings(otherOpenPorts []int) []string {
 }
 
 // readyFor returns the dependents that no longer wait for w's guessed port: all of them if another port is open, and
-// otherwise those that run the same image, from which a worker inherits its port. The caller holds d.mu.
-func (d *Driver) readyFor(w *workload) (dependents []string) {
+// otherwise those that run the same image, from which a worker inherits its port. The caller holds Driver.mu.
+func (deps *dependencies) readyFor(w *workload) (dependents []string) {
 	primary := w.primaryContainer()
 	if primary == nil || w.planner.IsOneShot {
 		return nil
@@ -93,7 +93,7 @@ func (d *Driver) readyFor(w *workload) (dependents []string) {
 	case len(r.OtherOpenPorts) > 0:
 		return []string{"*"}
 	}
-	for _, dependent := range d.dependentFunctions(w) {
+	for _, dependent := range deps.dependentFunctions(w) {
 		other := dependent.primaryContainer()
 		if other.image == primary.image || other.inspected.Image == primary.inspected.Image {
 			dependents = append(dependents, dependent.functionName)

@@ -20,32 +20,32 @@ type serviceGraph struct {
 	currentEntries    map[string][]compose.Entry // those that are not remembered, with keys as services
 }
 
-// serviceGraph returns the graph of the current containers. The caller holds d.mu.
-func (d *Driver) serviceGraph() *serviceGraph {
-	if d.cachedGraph != nil {
-		return d.cachedGraph
+// graph returns the graph of the current containers. The caller holds Driver.mu.
+func (deps *dependencies) graph() *serviceGraph {
+	if deps.cachedGraph != nil {
+		return deps.cachedGraph
 	}
 	g := &serviceGraph{
 		services:          map[string]function.ComposeService{},
 		functionByAlias:   map[string]string{},
 		functionByService: map[workloadKey]string{},
 		functionByName:    map[workloadKey]string{},
-		deployments:       d.deployments.Tracker,
+		deployments:       deps.deployments.Tracker,
 		currentEntries:    map[string][]compose.Entry{},
 	}
 	primaries := map[string]*containerInfo{}
-	for name, w := range d.inventory.workloadByName {
+	for name, w := range deps.inventory.workloadByName {
 		g.functionByName[w.workloadKey] = name
-		g.functionByAlias[d.naming.entryOf(w).Alias()] = name
+		g.functionByAlias[deps.naming.entryOf(w).Alias()] = name
 		if primary := w.primaryContainer(); primary != nil {
 			primaries[name] = primary
 			g.functionByService[workloadKey{w.project, primary.labels[compose.LabelService]}] = name
 		}
 	}
 	var oneShots []string
-	ownID := d.own.identity().containerID
-	for id, s := range d.inventory.services {
-		record := d.deployments.DependsOn(s.Key)
+	ownID := deps.own.identity().containerID
+	for id, s := range deps.inventory.services {
+		record := deps.deployments.DependsOn(s.Key)
 		entries := g.parse(s.Project, record.Combined())
 		for _, entry := range entries {
 			if entry.IsOneShot {
@@ -70,7 +70,7 @@ func (d *Driver) serviceGraph() *serviceGraph {
 		g.services[key] = service
 	}
 	g.added = function.ComposeDependencies(g.services)
-	d.cachedGraph = g
+	deps.cachedGraph = g
 	return g
 }
 
@@ -173,32 +173,4 @@ func (g *serviceGraph) dependenciesOfTask(labels map[string]string, labelled []s
 	services := maps.Clone(g.services)
 	g.addService(services, key, from, labels, &function.Specification{DependsOn: labelled})
 	return append(g.preferProject(from, labelled), function.ComposeDependencies(services)[key]...)
-}
-
-// resolveDependsOn rewrites SlimFaas/DependsOn to the names of functions, and adds those of Compose's depends_on. The
-// caller holds d.mu.
-func (d *Driver) resolveDependsOn(w *workload, annotations map[string]string) {
-	g := d.serviceGraph()
-	spec, _ := function.Parse(w.name, annotations)
-	resolved := append(g.preferProject(w.workloadKey, spec.DependsOn), g.added[w.functionName]...)
-	if !slices.Equal(resolved, spec.DependsOn) {
-		annotations[function.AnnotationDependsOn] = strings.Join(resolved, ",")
-	}
-}
-
-// dependentFunctions returns the other functions that depend on w directly. The caller holds d.mu.
-func (d *Driver) dependentFunctions(w *workload) (dependents []*workload) {
-	g := d.serviceGraph()
-	for name, other := range d.inventory.workloadByName {
-		primary := other.primaryContainer()
-		spec := g.services[name].Spec
-		if other == w || primary == nil || spec == nil {
-			continue
-		}
-		usesItsNetwork := primary.networkOwner != nil && d.inventory.workloadByContainer[primary.networkOwner.ID] == w
-		if usesItsNetwork || slices.Contains(slices.Concat(spec.DependsOn, g.added[name]), w.functionName) {
-			dependents = append(dependents, other)
-		}
-	}
-	return dependents
 }

@@ -77,7 +77,8 @@ func TestJobKeepsItsDependenciesWhileItsProjectIsDown(t *testing.T) {
 		}
 	}
 	passTimeout := func() {
-		if last := d.jobDependencies[compose.Key{Project: "shop", Service: "report"}]; !last.partialSince.IsZero() {
+		last := d.dependencies.jobDependencies[compose.Key{Project: "shop", Service: "report"}]
+		if !last.partialSince.IsZero() {
 			last.partialSince = last.partialSince.Add(-partialProjectTimeout)
 		}
 	}

@@ -58,17 +58,14 @@ type Driver struct {
 	hasSynced         bool // the first full sync is complete
 	engineUnreachable bool // the engine is unreachable, so no actions are started
 	shuttingDown      bool
-	lenientJobs       map[string][]string    // by function: the jobs that do not wait for it if it has failed
-	cachedGraph       *serviceGraph          // nil if it is outdated
 	execs             map[string]execSession // by exec ID
 
-	jobDependencies map[compose.Key]*derivedDependencies // by job
-
-	inventory   *inventory
-	naming      *naming
-	addressBook *addressBook
-	vacantHosts []string // as last published
-	deployments *deployments
+	inventory    *inventory
+	naming       *naming
+	addressBook  *addressBook
+	vacantHosts  []string // as last published
+	deployments  *deployments
+	dependencies *dependencies
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -97,7 +94,6 @@ func New(o Options) (*Driver, error) {
 		initialSyncDone:   make(chan struct{}),
 		engineUnreachable: true,
 		execs:             map[string]execSession{},
-		jobDependencies:   map[compose.Key]*derivedDependencies{},
 	}
 	d.inspector = &inspector{
 		engine:    engineClient,
@@ -112,6 +108,14 @@ func New(o Options) (*Driver, error) {
 		return nil, err
 	}
 	d.deployments = newDeployments(d.inventory)
+	d.dependencies = &dependencies{
+		namespace:       o.Namespace,
+		own:             d.own,
+		inventory:       d.inventory,
+		naming:          d.naming,
+		deployments:     d.deployments,
+		jobDependencies: map[compose.Key]*derivedDependencies{},
+	}
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{
 		Engine:    engineClient,

@@ -1,12 +1,10 @@
 package dockeragent
 
 import (
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -31,28 +29,9 @@ func (d *Driver) busyReason(w *workload, now time.Time) string {
 	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
 		return ""
 	}
-	for _, s := range d.inventory.services {
-		isRunning := s.oneOff != nil && s.oneOff.state.Status == plan.Running
-		if isRunning && now.Sub(s.oneOff.state.StartedAt) < compose.MaxTaskDuration && d.oneOffDependsOn(s.oneOff, w) {
-			return "a container of docker compose run depends on it, which keeps it awake for up to " +
-				userinput.FormatDuration(compose.MaxTaskDuration)
-		}
+	if d.dependencies.isNeededByOneOff(w, now) {
+		return "a container of docker compose run depends on it, which keeps it awake for up to " +
+			userinput.FormatDuration(compose.MaxTaskDuration)
 	}
 	return ""
-}
-
-// oneOffDependsOn reports whether a container of `docker compose run` names w in depends_on or SlimFaas/DependsOn.
-// The caller holds d.mu.
-func (d *Driver) oneOffDependsOn(oneOff *containerInfo, w *workload) bool {
-	var spec function.Specification
-	if oneOff.namespace == d.opts.Namespace {
-		spec, _ = function.Parse(oneOff.functionName, oneOff.annotations())
-	}
-	// Compose has started what depends_on names, even if the label is empty.
-	labels := map[string]string{
-		compose.LabelProject:   oneOff.project,
-		compose.LabelDependsOn: oneOff.labels[compose.LabelDependsOn],
-	}
-	dependencies := d.serviceGraph().dependenciesOfTask(labels, spec.DependsOn)
-	return slices.Contains(dependencies, w.functionName) || slices.Contains(dependencies, d.naming.entryOf(w).Alias())
 }

@@ -29,13 +29,13 @@ func (w *workload) hasFailed(now time.Time) (hasFailed bool) {
 	return hasFailed
 }
 
-// failedFor returns the functions and jobs that no longer wait for w because it has failed. The caller holds d.mu.
-func (d *Driver) failedFor(w *workload) []string {
+// failedFor returns the functions and jobs that no longer wait for w because it has failed. The caller holds Driver.mu.
+func (deps *dependencies) failedFor(w *workload) []string {
 	if !w.hasFailed(time.Now()) {
 		return nil
 	}
-	g := d.serviceGraph()
-	dependents := slices.Clone(d.lenientJobs[w.functionName])
+	g := deps.graph()
+	dependents := slices.Clone(deps.lenientJobs[w.functionName])
 	for name, added := range g.added {
 		if slices.Contains(added, w.functionName) && g.needsOf(name, added)[w.functionName] != compose.NeedsReady {
 			dependents = append(dependents, name)
@@ -45,14 +45,15 @@ func (d *Driver) failedFor(w *workload) []string {
 	return dependents
 }
 
-// updateLenientJobs records which jobs do not wait for a dependency that has failed. The caller holds d.mu.
-func (d *Driver) updateLenientJobs(jobs []*runs.Template) {
+// updateLenientJobs records which jobs do not wait for a dependency that has failed, and reports whether that has
+// changed. The caller holds Driver.mu.
+func (deps *dependencies) updateLenientJobs(jobs []*runs.Template) (hasChanged bool) {
 	lenient := map[string][]string{}
 	for _, t := range jobs {
 		if len(t.ComposeDependencies) == 0 {
 			continue
 		}
-		g, labels := d.serviceGraph(), t.SourceContainer.Config.Labels
+		g, labels := deps.graph(), t.SourceContainer.Config.Labels
 		needs := g.needsOf(g.key(labels[compose.LabelProject], labels[compose.LabelService]), t.Configuration.DependsOn)
 		for _, name := range t.ComposeDependencies {
 			if needs[name] != compose.NeedsReady {
@@ -61,8 +62,7 @@ func (d *Driver) updateLenientJobs(jobs []*runs.Template) {
 			}
 		}
 	}
-	if !maps.EqualFunc(lenient, d.lenientJobs, slices.Equal) {
-		d.lenientJobs = lenient
-		d.republishAll()
-	}
+	hasChanged = !maps.EqualFunc(lenient, deps.lenientJobs, slices.Equal)
+	deps.lenientJobs = lenient
+	return hasChanged
 }

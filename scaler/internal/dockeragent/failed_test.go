@@ -103,11 +103,14 @@ func TestJobWithPlainEntryStopsWaitingForFailedDependency(t *testing.T) {
 		delete(source.Config.Labels, label.Function)
 		d := newInertDriver(t)
 		observe(d, source, databaseWithHealth(container.Unhealthy))
-		d.updateLenientJobs([]*runs.Template{{
+		hasChanged := d.dependencies.updateLenientJobs([]*runs.Template{{
 			Name:                "app",
 			SourceContainer:     source,
 			ComposeDependencies: []string{"db"},
 		}})
+		if hasChanged {
+			d.republishAll()
+		}
 		if got := strings.Join(d.publishedState.Workload("db").FailedFor, " "); got != want {
 			t.Errorf("%s: it has failed for %q, want %q", condition, got, want)
 		}

@@ -37,13 +37,14 @@ func isTrusted(labels map[string]string) bool {
 	return spec.DefaultTrust == function.Trusted
 }
 
-// dependOnNetworkOwner adds the function whose network w borrows, if any, to SlimFaas/DependsOn. The caller holds d.mu.
-func (d *Driver) dependOnNetworkOwner(w *workload, annotations map[string]string) {
+// dependOnNetworkOwner adds the function whose network w borrows, if any, to SlimFaas/DependsOn. The caller holds
+// Driver.mu.
+func (deps *dependencies) dependOnNetworkOwner(w *workload, annotations map[string]string) {
 	primary := w.primaryContainer()
 	if primary == nil || primary.networkOwner == nil {
 		return
 	}
-	owner := d.inventory.workloadByContainer[primary.networkOwner.ID]
+	owner := deps.inventory.workloadByContainer[primary.networkOwner.ID]
 	spec, _ := function.Parse(w.name, annotations)
 	if owner != nil && !slices.Contains(spec.DependsOn, owner.functionName) {
 		annotations[function.AnnotationDependsOn] = strings.Join(append(spec.DependsOn, owner.functionName), ",")

@@ -23,18 +23,18 @@ func (d *Driver) publishWorkload(w *workload) {
 		d.publishedState.PublishDeleted(w.orphansToWire())
 		return
 	}
-	w.planner.IsOneShot = d.serviceGraph().services[w.functionName].IsOneShot
+	w.planner.IsOneShot = d.dependencies.graph().services[w.functionName].IsOneShot
 	previousState, state := d.publishedState.Workload(w.functionName), w.toWire()
-	d.resolveDependsOn(w, state.Annotations)
-	d.dependOnNetworkOwner(w, state.Annotations)
-	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
+	d.dependencies.resolveDependsOn(w, state.Annotations)
+	d.dependencies.dependOnNetworkOwner(w, state.Annotations)
+	state.Warnings = append(state.Warnings, d.dependencies.dependentWarnings(w)...)
 	if w.holdWarning != "" {
 		state.Warnings = append(state.Warnings, w.holdWarning)
 	}
 	state.Warnings = append(state.Warnings, d.inventory.inspectWarnings(w)...)
-	state.ReadyFor = d.readyFor(w)
-	state.FailedFor = d.failedFor(w)
-	state.RememberedDependsOn = d.serviceGraph().rememberedDependencies(w.functionName)
+	state.ReadyFor = d.dependencies.readyFor(w)
+	state.FailedFor = d.dependencies.failedFor(w)
+	state.RememberedDependsOn = d.dependencies.graph().rememberedDependencies(w.functionName)
 	state.Project = w.project
 	state.Alias = d.naming.entryOf(w).Alias()
 	state.RefusedHosts, state.RefusedPorts = w.refusalsToWire()
@@ -74,7 +74,7 @@ func (d *Driver) publishWorkload(w *workload) {
 // republishAll publishes all functions and jobs again after a service was added, renamed or removed, because they may
 // depend on it, or it on them. The caller holds d.mu.
 func (d *Driver) republishAll() {
-	d.cachedGraph = nil
+	d.dependencies.invalidateGraph()
 	for _, w := range d.inventory.workloads {
 		d.publishWorkload(w)
 	}

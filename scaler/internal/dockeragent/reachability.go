@@ -66,39 +66,39 @@ func (d *Driver) describeReachability(w *workload, state *wire.LocalWorkload) {
 		d.publishedState.Workload(w.functionName).Unreachable == "" {
 		state.Unreachable = "" // the tool connects the new container a moment later, so calls must keep waiting
 	}
-	state.NoScaleDown = d.noScaleDownReason(w)
+	state.NoScaleDown = d.dependencies.noScaleDownReason(w)
 	if advice := d.reachabilityAdvice(w, primary); advice != "" {
 		state.Warnings = append(state.Warnings, advice)
 	}
 }
 
 // noScaleDownReason returns why w must keep running, or "". No call wakes an unreachable function, so it may sleep only
-// if functions are its only clients. The caller holds d.mu.
-func (d *Driver) noScaleDownReason(w *workload) string {
+// if functions are its only clients. The caller holds Driver.mu.
+func (deps *dependencies) noScaleDownReason(w *workload) string {
 	primary := w.primaryContainer()
 	if primary == nil || primary.unreachable == "" {
 		return ""
 	}
 	prefix := "it is never put to sleep, because " + primary.unreachable
-	switch services := d.dependentServices(w, true); {
+	switch services := deps.dependentServices(w, true); {
 	case primary.unreachable == unreachableOnHost:
 		return prefix
 	case primary.publishesPort():
 		return prefix + ", and it publishes a port whose clients could not wake it"
 	case len(services) > 0:
 		return prefix + ", and the running service " + services[0] + " depends on it but is not a function"
-	case !d.hasDependentFunction(w):
+	case !deps.hasDependentFunction(w):
 		return prefix + ", and no function depends on it"
 	}
 	return ""
 }
 
 // hasDependentFunction reports whether another function wakes w: one that depends on it, or a reachable member of its
-// wake group. The caller holds d.mu.
-func (d *Driver) hasDependentFunction(w *workload) bool {
-	services := d.serviceGraph().services
+// wake group. The caller holds Driver.mu.
+func (deps *dependencies) hasDependentFunction(w *workload) bool {
+	services := deps.graph().services
 	if own := services[w.functionName].Spec; own != nil && own.WakeGroup != "" {
-		for name, other := range d.inventory.workloadByName {
+		for name, other := range deps.inventory.workloadByName {
 			primary := other.primaryContainer()
 			spec := services[name].Spec
 			if primary != nil && primary.unreachable == "" && spec != nil && spec.WakeGroup == own.WakeGroup {
@@ -106,7 +106,7 @@ func (d *Driver) hasDependentFunction(w *workload) bool {
 			}
 		}
 	}
-	return len(d.dependentFunctions(w)) > 0
+	return len(deps.dependentFunctions(w)) > 0
 }
 
 // reachabilityAdvice returns what to do about an unreachable function, or "" if it is fine as it is. A database must
@@ -115,7 +115,7 @@ func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string 
 	switch {
 	case primary.unreachable == unreachableOnHost:
 		return function.HostNetworkWarning
-	case primary.unreachable == "", d.hasDependentFunction(w):
+	case primary.unreachable == "", d.dependencies.hasDependentFunction(w):
 		return ""
 	case primary.unreachable == unreachableWithoutPort:
 		return function.BorrowedNetworkWarning

@@ -140,11 +140,11 @@ func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions
 		hasChanged := d.deployments.UpdateDependsOn()
 		affectsFunctions = d.deployments.endStopsByCompose(now, after.Container)
 		if hasChanged || !d.deployments.DependsOn(cmp.Or(before.Key, after.Key)).IsEmpty() {
-			d.cachedGraph = nil
+			d.dependencies.invalidateGraph()
 			affectsFunctions = true
 		}
 	}
-	mayUseFunctions := len(d.directDependencies(&after)) > 0 || before.oneOff != nil || after.oneOff != nil
+	mayUseFunctions := len(d.dependencies.directDependencies(&after)) > 0 || before.oneOff != nil || after.oneOff != nil
 	affectsFunctions = affectsFunctions || (before.state != after.state && mayUseFunctions)
 	affectsFunctions = affectsFunctions || !before.sidecar.startedAt.Equal(after.sidecar.startedAt)
 	return affectsFunctions || hasOtherAmbiguousNames
@@ -161,7 +161,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	}
 	change := d.inventory.storeContainer(id, info)
 	if change.affectsGraph {
-		d.cachedGraph = nil
+		d.dependencies.invalidateGraph()
 	}
 	if info == nil {
 		if d.inventory.services[id] == nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // serviceContainer is a container of any Compose service, function or not. The agent tracks them to know who connects
@@ -97,49 +96,4 @@ func (s *serviceContainer) matchesListing(listed *container.Summary) bool {
 	return s.state == listed.State && !s.AwaitsHealth && listed.NetworkSettings != nil &&
 		maps.EqualFunc(s.aliases, listed.NetworkSettings.Networks,
 			func([]string, *network.EndpointSettings) bool { return true })
-}
-
-// directDependencies returns the services that s uses without waking them. The caller holds d.mu.
-func (d *Driver) directDependencies(s *serviceContainer) []string {
-	if !s.IsDirectClient {
-		return nil
-	}
-	return compose.ServicesOf(d.deployments.DependsOn(s.Key).Entries())
-}
-
-// dependentServices returns the services that name w in depends_on and are not functions. The caller holds d.mu.
-func (d *Driver) dependentServices(w *workload, onlyRunning bool) (names []string) {
-	primary := w.primaryContainer()
-	for _, s := range d.inventory.services {
-		isRunning := s.state == container.StateRunning || s.state == container.StateRestarting
-		if s.Project == w.project && (isRunning || !onlyRunning) &&
-			slices.Contains(d.directDependencies(s), primary.labels[compose.LabelService]) {
-			names = append(names, s.Service)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// dependentWarnings returns a warning for each service that depends on w and would break while it sleeps. The
-// caller holds d.mu.
-func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
-	primary := w.primaryContainer()
-	if primary == nil || primary.unreachable != "" { // such a service keeps an unreachable function awake
-		return nil
-	}
-	for _, service := range d.dependentServices(w, false) {
-		keepsItAwake := d.inventory.isSidecarOf(w, service) && !primary.pausesToSleep()
-		if !d.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) && !keepsItAwake {
-			warnings = append(warnings, function.DependentServiceWarning(service))
-		}
-	}
-	if len(warnings) == 0 {
-		return nil
-	}
-	spec, _ := function.Parse(w.name, primary.labels)
-	if spec.ReplicasMin > 0 || len(spec.Listen) > 0 { // with a port on the edge, connections can wake it
-		return nil
-	}
-	return warnings
 }

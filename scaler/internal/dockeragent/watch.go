@@ -193,7 +193,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	}
 	if !d.hasSynced {
 		d.deployments.UpdateDependsOn()
-		d.cachedGraph = nil
+		d.dependencies.invalidateGraph()
 		for _, w := range d.inventory.workloads {
 			if d.stateFile.isNewlyStarted(w) { // `compose up` started it before or together with this process
 				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
