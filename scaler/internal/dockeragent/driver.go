@@ -48,6 +48,7 @@ type Driver struct {
 	refreshLocks    *refreshLocks
 	actuator        *actuator
 	cleaner         *cleaner
+	execs           *execTracker
 
 	// Only the goroutine of Run uses these, and Serve after Run has returned.
 	stateFile   *stateFile
@@ -58,7 +59,6 @@ type Driver struct {
 	hasSynced         bool // the first full sync is complete
 	engineUnreachable bool // the engine is unreachable, so no actions are started
 	shuttingDown      bool
-	execs             map[string]execSession // by exec ID
 
 	inventory    *inventory
 	naming       *naming
@@ -91,9 +91,9 @@ func New(o Options) (*Driver, error) {
 		},
 		stopHistory:       stopHistory{},
 		inventory:         newInventory(o.Namespace),
+		execs:             newExecTracker(engineClient),
 		initialSyncDone:   make(chan struct{}),
 		engineUnreachable: true,
-		execs:             map[string]execSession{},
 	}
 	d.inspector = &inspector{
 		engine:    engineClient,

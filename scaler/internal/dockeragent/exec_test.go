@@ -1,11 +1,15 @@
 package dockeragent
 
 import (
+	"fmt"
 	"maps"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
@@ -101,6 +105,48 @@ func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
 		republishes = d.updateService(run.ID, newContainerInfo(run, nil, nil))
 		if isBusyAfter(0) || (c.wantBusy && !republishes) {
 			t.Errorf("%s: it counts after its exit", name)
+		}
+	}
+}
+
+func TestExecSyncKeepsOnlyRunningCommands(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		status   int
+		body     string
+		isListed bool // by the container's inspection
+		want     bool
+	}{
+		"running":                  {http.StatusOK, `{"Running": true}`, false, true},
+		"ended":                    {http.StatusOK, `{"Running": false}`, true, false},
+		"unknown to the engine":    {http.StatusNotFound, `{}`, true, false},
+		"forbidden, but listed":    {http.StatusForbidden, `{}`, true, true},
+		"forbidden and not listed": {http.StatusForbidden, `{}`, false, false},
+	} {
+		d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/exec/command/json") {
+				w.WriteHeader(c.status)
+				fmt.Fprint(w, c.body)
+			}
+		})
+		shop := runningContainerFixture()
+		if c.isListed {
+			shop.ExecIDs = []string{"command"}
+		}
+		observe(d, shop)
+		d.handleExecEvent(t.Context(), &events.Message{
+			Action: events.ActionExecStart + ": sh",
+			Actor: events.Actor{
+				ID:         shop.ID,
+				Attributes: map[string]string{"execID": "command"},
+			},
+		})
+		if d.publishedState.Workload("shop").Busy == "" {
+			t.Errorf("%s: shop is not busy after the start of a command", name)
+		}
+		d.syncExecs(t.Context())
+		if got := d.publishedState.Workload("shop").Busy != ""; got != c.want {
+			t.Errorf("%s: busy after the sync = %t, want %t", name, got, c.want)
 		}
 	}
 }

@@ -6,18 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/events"
-	"github.com/moby/moby/client"
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -262,17 +258,7 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w := d.inventory.workloadByContainer[e.Actor.ID]
-	command, isStart := strings.CutPrefix(string(e.Action), string(events.ActionExecStart)+":")
-	session, isKnown := d.execs[execID]
-	wasCounted := isKnown && !session.isHealthCheck
-	if isStart {
-		session = execSession{containerID: e.Actor.ID, startedAt: time.Now()}
-		session.isHealthCheck = w != nil && readiness.IsHealthCheck(w.containers[e.Actor.ID].inspected.Config, command)
-		d.execs[execID] = session
-	} else {
-		delete(d.execs, execID)
-	}
-	if w != nil && (wasCounted || !session.isHealthCheck) {
+	if isCounted := d.execs.recordEvent(execID, e, w); isCounted && w != nil {
 		d.publishWorkload(w)
 	}
 }
@@ -280,32 +266,19 @@ func (d *Driver) handleExecEvent(ctx context.Context, e *events.Message) {
 // syncExecs finds the commands that started or ended without an event, as during a restart of the agent. A health check
 // among them counts until it ends. Only the goroutine that calls handleExecEvent may call it.
 func (d *Driver) syncExecs(ctx context.Context) {
-	sessions := map[string]execSession{}
+	containerByExec := map[string]string{}
 	d.mu.Lock()
 	for id, w := range d.inventory.workloadByContainer {
 		for _, execID := range w.containers[id].inspected.ExecIDs {
-			sessions[execID] = execSession{containerID: id, startedAt: time.Now()}
+			containerByExec[execID] = id
 		}
 	}
-	listed := slices.Collect(maps.Keys(sessions))
-	maps.Copy(sessions, d.execs)
 	d.mu.Unlock()
-
-	ctx, cancel := context.WithTimeout(ctx, engine.RequestTimeout)
-	defer cancel()
-	running := maps.Clone(sessions)
-	maps.DeleteFunc(running, func(execID string, _ execSession) bool {
-		state, err := d.engine.API().ExecInspect(ctx, execID, client.ExecInspectOptions{})
-		if err != nil && !errdefs.IsNotFound(err) { // a socket proxy may forbid the request
-			return !slices.Contains(listed, execID)
-		}
-		return !state.Running
-	})
+	ids := d.execs.sync(ctx, containerByExec)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.execs = running
-	for _, session := range sessions {
-		if w := d.inventory.workloadByContainer[session.containerID]; w != nil {
+	for _, id := range ids {
+		if w := d.inventory.workloadByContainer[id]; w != nil {
 			d.publishWorkload(w)
 		}
 	}
