@@ -63,9 +63,9 @@ type Driver struct {
 	inventory    *inventory
 	naming       *naming
 	addressBook  *addressBook
-	vacantHosts  []string // as last published
 	deployments  *deployments
 	dependencies *dependencies
+	publisher    *publisher
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -115,6 +115,15 @@ func New(o Options) (*Driver, error) {
 		naming:          d.naming,
 		deployments:     d.deployments,
 		jobDependencies: map[compose.Key]*derivedDependencies{},
+	}
+	d.publisher = &publisher{
+		log:            o.Log,
+		publishedState: d.publishedState,
+		own:            d.own,
+		execs:          d.execs,
+		inventory:      d.inventory,
+		naming:         d.naming,
+		dependencies:   d.dependencies,
 	}
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{

@@ -15,7 +15,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
-	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // execSession is a command that runs in a function's container.
@@ -103,21 +102,4 @@ func (t *execTracker) hasCommand(w *workload, now time.Time) bool {
 		}
 	}
 	return false
-}
-
-// busyReason describes the commands that keep w awake, or returns "". It does not quote them, because they may contain
-// passwords. The caller holds d.mu.
-func (d *Driver) busyReason(w *workload, now time.Time) string {
-	if d.execs.hasCommand(w, now) {
-		return "a command of docker exec is running, which keeps it awake for up to " +
-			userinput.FormatDuration(compose.MaxTaskDuration)
-	}
-	if w.planner.DesiredReplicas() == 0 { // a command wakes nothing
-		return ""
-	}
-	if d.dependencies.isNeededByOneOff(w, now) {
-		return "a container of docker compose run depends on it, which keeps it awake for up to " +
-			userinput.FormatDuration(compose.MaxTaskDuration)
-	}
-	return ""
 }

@@ -55,7 +55,7 @@ func TestExecKeepsFunctionBusyButHealthCheckDoesNot(t *testing.T) {
 		d := env.driver
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.busyReason(d.inventory.workloadByContainer[id], time.Now().Add(delay)) != ""
+		return d.publisher.busyReason(d.inventory.workloadByContainer[id], time.Now().Add(delay)) != ""
 	}
 	recorder.WaitForWorkload(t, "db", "an earlier command", isBusy)
 	endCommand()
@@ -90,7 +90,7 @@ func TestComposeRunKeepsItsDependenciesBusy(t *testing.T) {
 		db, run := containerOnNetwork("wiki", "db", "own"), containerOnNetwork("wiki", "app", "own")
 		d.updateContainer(db.ID, newContainerInfo(db, nil, []string{"proxy"}), true)
 		isBusyAfter := func(delay time.Duration) bool {
-			return d.busyReason(d.inventory.workloadByContainer[db.ID], time.Now().Add(delay)) != ""
+			return d.publisher.busyReason(d.inventory.workloadByContainer[db.ID], time.Now().Add(delay)) != ""
 		}
 		run.Config.Labels[compose.LabelOneOff] = "True"
 		maps.Copy(run.Config.Labels, c.labels)

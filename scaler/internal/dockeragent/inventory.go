@@ -119,6 +119,9 @@ func (inv *inventory) setName(w *workload, entry *names.Entry) {
 	inv.workloadByName[w.functionName] = w
 }
 
+// isNamed reports whether w is known under its function name.
+func (inv *inventory) isNamed(w *workload) bool { return inv.workloadByName[w.functionName] == w }
+
 // removeName makes w's function name unknown.
 func (inv *inventory) removeName(w *workload) { delete(inv.workloadByName, w.functionName) }
 

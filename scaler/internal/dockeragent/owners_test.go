@@ -68,12 +68,12 @@ func TestAbsentOwnerKeepsItsAddressesAcrossRestarts(t *testing.T) {
 	d.applyInspection("notes-app", nil, false, nil)
 	for _, d := range []*Driver{d, startWithSites(t, dir, "copy")} {
 		expectRefusals(t, d, "app.copy", "passes only to a running container")
-		if got := d.vacantHosts; !slices.Equal(got, contestedHosts) {
+		if got := d.publisher.vacantHosts; !slices.Equal(got, contestedHosts) {
 			t.Errorf("vacant hosts = %q, want %q", got, contestedHosts)
 		}
 		addSite(d, "notes")
 		expectRefusals(t, d, "app", "")
-		if got := d.vacantHosts; len(got) > 0 {
+		if got := d.publisher.vacantHosts; len(got) > 0 {
 			t.Errorf("vacant hosts after the owner's return = %q, want none", got)
 		}
 	}

@@ -54,20 +54,21 @@ func (info *containerInfo) publishesPort() bool {
 	return config.PublishAllPorts || len(config.PortBindings) > 0
 }
 
-// describeReachability adds to w's state whether edges can call it, and what follows if not. The caller holds d.mu.
-func (d *Driver) describeReachability(w *workload, state *wire.LocalWorkload) {
+// describeReachability adds to w's state whether edges can call it, and what follows if not. The caller holds
+// Driver.mu.
+func (p *publisher) describeReachability(w *workload, state *wire.LocalWorkload) {
 	primary := w.primaryContainer()
 	if primary == nil {
 		return
 	}
 	state.SharesAddress = primary.borrowsNetwork()
 	state.Unreachable = primary.unreachable
-	if !primary.hasProcess() && d.inventory.isBeingReplaced(w) &&
-		d.publishedState.Workload(w.functionName).Unreachable == "" {
+	if !primary.hasProcess() && p.inventory.isBeingReplaced(w) &&
+		p.publishedState.Workload(w.functionName).Unreachable == "" {
 		state.Unreachable = "" // the tool connects the new container a moment later, so calls must keep waiting
 	}
-	state.NoScaleDown = d.dependencies.noScaleDownReason(w)
-	if advice := d.reachabilityAdvice(w, primary); advice != "" {
+	state.NoScaleDown = p.dependencies.noScaleDownReason(w)
+	if advice := p.reachabilityAdvice(w, primary); advice != "" {
 		state.Warnings = append(state.Warnings, advice)
 	}
 }
@@ -110,17 +111,17 @@ func (deps *dependencies) hasDependentFunction(w *workload) bool {
 }
 
 // reachabilityAdvice returns what to do about an unreachable function, or "" if it is fine as it is. A database must
-// never be sent to a shared network, where its name may resolve to that of another project. The caller holds d.mu.
-func (d *Driver) reachabilityAdvice(w *workload, primary *containerInfo) string {
+// never be sent to a shared network, where its name may resolve to that of another project. The caller holds Driver.mu.
+func (p *publisher) reachabilityAdvice(w *workload, primary *containerInfo) string {
 	switch {
 	case primary.unreachable == unreachableOnHost:
 		return function.HostNetworkWarning
-	case primary.unreachable == "", d.dependencies.hasDependentFunction(w):
+	case primary.unreachable == "", p.dependencies.hasDependentFunction(w):
 		return ""
 	case primary.unreachable == unreachableWithoutPort:
 		return function.BorrowedNetworkWarning
 	}
-	networks := cmp.Or(strings.Join(d.own.identity().networks, ", "), "default") // outside a container, any will do
+	networks := cmp.Or(strings.Join(p.own.identity().networks, ", "), "default") // outside a container, any will do
 	service := "its service"
 	if primary.networkOwner != nil {
 		service = "the service of " + strings.TrimPrefix(primary.networkOwner.Name, "/")

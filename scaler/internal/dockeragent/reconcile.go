@@ -113,6 +113,6 @@ func (d *Driver) removeWorkload(w *workload) {
 	if d.hasSynced {
 		d.assignAddresses()
 	}
-	d.unpublish(w)
+	d.publisher.unpublish(w)
 	d.republishAll()
 }
