@@ -15,6 +15,37 @@
 // A function on a private network is never stopped if it publishes a port, if a running service that is not a
 // function depends on it, or if neither a dependent function nor its wake group could wake it.
 //
+// # Parts
+//
+// Driver follows the engine's events (watch.go), inspects what has changed (refresh.go), starts the planners' actions
+// (reconcile.go) and publishes the result (publish.go). The state belongs to its parts. None of them refers to Driver,
+// and each changes only its own fields and those of the workloads.
+//
+// These parts talk to the engine or the disk, and have their own locks where they need one:
+//
+//   - ownContainer knows the agent's container, project and networks.
+//   - inspector describes a container, and refreshLocks allows one inspection of it at a time.
+//   - execTracker follows the commands of `docker exec`.
+//   - actuator starts, stops, pauses, clones and removes containers, and cleaner removes the agent's own when it exits.
+//   - stateFile keeps what the engine does not show.
+//
+// These parts share Driver.mu, because a function is planned and published from one moment of all of them. Each uses
+// only parts that are listed before it:
+//
+//   - inventory holds the containers, and groups those of functions into workloads.
+//   - naming gives functions and jobs their names, and addressBook gives functions their host names and ports.
+//   - deployments knows which containers are left to Compose or an updater.
+//   - dependencies knows who needs a function.
+//   - publisher combines all that into the state that scalers watch.
+//
+// # Order of locks
+//
+//  1. A container's refreshLock, which is held during requests to the engine. The refresh of a removed container also
+//     takes those of its replacements, and an inspection takes that of engine.NetworkCache.
+//  2. Driver.mu, which is never held during a request to the engine.
+//  3. The mutexes of ownContainer, refreshLocks, execTracker and the published state. Whoever holds one of them takes
+//     no other lock of this list.
+//
 // # Why an agent
 //
 // Docker stores no desired state, so two scalers could not tell a user's `docker stop` from each other's. Access to the

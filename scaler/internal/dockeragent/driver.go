@@ -35,20 +35,24 @@ type Options struct {
 }
 
 // Driver runs the functions of one engine. It implements agentapi.Backend.
+//
+// It passes events and requests to its parts, which the package comment lists, and starts the goroutines.
 type Driver struct {
 	opts            Options
 	engine          *engine.Client
 	publishedState  *agentstate.Functions // what scalers watch; written only under mu
 	runs            *runs.Manager
+	readiness       *readiness.Monitor
 	initialSyncDone chan struct{} // closed after the first full sync
 	wg              sync.WaitGroup
-	readiness       *readiness.Monitor
-	own             *ownContainer
-	inspector       *inspector
-	refreshLocks    *refreshLocks
-	actuator        *actuator
-	cleaner         *cleaner
-	execs           *execTracker
+
+	// These have their own locks, or need none.
+	own          *ownContainer
+	inspector    *inspector
+	refreshLocks *refreshLocks
+	execs        *execTracker
+	actuator     *actuator
+	cleaner      *cleaner
 
 	// Only the goroutine of Run uses these, and Serve after Run has returned.
 	stateFile   *stateFile
@@ -78,28 +82,21 @@ func New(o Options) (*Driver, error) {
 	// Scalers remember the revision (version number) of each function across a restart of the agent. Counting
 	// from the current time ensures that no revision is reused.
 	lastRevision := uint64(time.Now().UnixMicro()) // positive until the year 294247
+	own := newOwnContainer(engineClient, o.Log, o.Networks)
 	d := &Driver{
-		opts:           o,
-		engine:         engineClient,
-		publishedState: agentstate.NewFunctions(o.Log, lastRevision),
-		own:            newOwnContainer(engineClient, o.Log, o.Networks),
-		refreshLocks:   newRefreshLocks(),
-		actuator:       newActuator(engineClient, o.Log),
-		stateFile: &stateFile{
-			stateDir: o.StateDir,
-			log:      o.Log,
-		},
-		stopHistory:       stopHistory{},
-		inventory:         newInventory(o.Namespace),
-		execs:             newExecTracker(engineClient),
+		opts:              o,
+		engine:            engineClient,
+		publishedState:    agentstate.NewFunctions(o.Log, lastRevision),
 		initialSyncDone:   make(chan struct{}),
+		own:               own,
+		inspector:         newInspector(o, engineClient, own),
+		refreshLocks:      newRefreshLocks(),
+		execs:             newExecTracker(engineClient),
+		actuator:          newActuator(engineClient, o.Log),
+		stateFile:         newStateFile(o),
+		stopHistory:       stopHistory{},
 		engineUnreachable: true,
-	}
-	d.inspector = &inspector{
-		engine:    engineClient,
-		log:       o.Log,
-		namespace: o.Namespace,
-		own:       d.own,
+		inventory:         newInventory(o.Namespace),
 	}
 	if d.naming, err = loadNaming(o); err != nil {
 		return nil, err

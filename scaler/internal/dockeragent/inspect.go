@@ -20,6 +20,15 @@ type inspector struct {
 	networkCache engine.NetworkCache
 }
 
+func newInspector(o Options, e *engine.Client, own *ownContainer) *inspector {
+	return &inspector{
+		engine:    e,
+		log:       o.Log,
+		namespace: o.Namespace,
+		own:       own,
+	}
+}
+
 // forgetNetworks makes the next inspection of a stopped container list the engine's networks again.
 func (in *inspector) forgetNetworks() { in.networkCache.Reset() }
 

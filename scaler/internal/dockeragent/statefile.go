@@ -84,6 +84,13 @@ type stateFile struct {
 	startTimes map[string]time.Time // start times in the state file, by container ID; see savedState
 }
 
+func newStateFile(o Options) *stateFile {
+	return &stateFile{
+		stateDir: o.StateDir,
+		log:      o.Log,
+	}
+}
+
 // load reads the state file. The result is empty if the file does not exist.
 func (f *stateFile) load() (saved savedState) {
 	if f.stateDir == "" {
