@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -45,23 +46,24 @@ var ErrStreamEnded = errors.New("the engine ended the stream of events")
 func FollowWithReconnect(
 	ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func(),
 ) error {
-	backoff := minBackoff
+	failures := 0
 	for {
 		synced, err := follow(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if synced {
-			backoff = minBackoff
+			failures = 0
 		}
-		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
-			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", backoff)
+		failures++
+		pause := backoff.Delay(failures, minBackoff, maxBackoff)
+		if pause < maxBackoff { // stop logging once the backoff is at its maximum
+			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", pause)
 		}
 		onDisconnect()
-		if !notify.Sleep(ctx, backoff) {
+		if !notify.Sleep(ctx, pause) {
 			return context.Cause(ctx)
 		}
-		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
