@@ -169,7 +169,8 @@ func TestStateFileOfEarlierReleaseOpensWhole(t *testing.T) {
 	t.Parallel()
 	d := newInertDriverIn(t, "testdata/state-5a1969cd")
 	d.loadState()
-	if causes, startTimes := d.inventory.restoredStopCauses, d.stateFile.startTimes; len(causes) != 1 || len(startTimes) != 1 {
+	causes, startTimes := d.inventory.restoredStopCauses, d.stateFile.startTimes
+	if len(causes) != 1 || len(startTimes) != 1 {
 		t.Errorf("loaded causes and start times = %v, %v, want one server", causes, startTimes)
 	}
 	got := d.deployments.Memory().DependsOn[compose.Key{Project: "p", Service: "web"}]
