@@ -262,6 +262,9 @@ func (s defaultStack) checkOwnPrograms(t *testing.T) {
 		"fetcher/?" + public + "/metrics":              http.StatusOK,
 		"fetcher/?" + public + "/explain/open":         http.StatusNotFound,
 		"untrusted/?" + public + "/function/closed/":   http.StatusNotFound,
+		"untrusted/?SLIMFAAS_URL/function/closed/":     http.StatusNotFound,
+		"untrusted/?SLIMFAAS_URL/data/sets":            http.StatusNotFound,
+		"untrusted/?SLIMFAAS_URL/function/open/":       http.StatusOK,
 	}
 	if listener, err := net.Listen("tcp6", "[::1]:0"); err == nil { // the machine has IPv6
 		_ = listener.Close()

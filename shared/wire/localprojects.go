@@ -25,4 +25,6 @@ type LocalProject struct {
 	Functions map[string]string `json:"functions,omitempty"`
 	Jobs      map[string]string `json:"jobs,omitempty"`
 	Hosts     map[string]string `json:"hosts,omitempty"` // of the form NAME.localhost
+	// IsForUntrusted marks the port of the project's untrusted functions, which does not make its callers internal.
+	IsForUntrusted bool `json:"isForUntrusted,omitempty"`
 }

@@ -85,10 +85,17 @@ func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	}
 }
 
-// SetProjectURL sets the ProjectURL of all functions and jobs.
-func (p *Parts) SetProjectURL(url string) {
+// IsUntrusted reports whether the function's replicas must be external callers.
+func (f Function) IsUntrusted() bool { return f.Spec.DefaultTrust != function.Trusted }
+
+// SetProjectURLs sets the ProjectURL of untrusted functions to untrustedURL, and that of the others and of jobs to url.
+func (p *Parts) SetProjectURLs(url, untrustedURL string) {
 	for i := range p.Functions {
-		p.Functions[i].ProjectURL = url
+		f := &p.Functions[i]
+		f.ProjectURL = url
+		if f.IsUntrusted() {
+			f.ProjectURL = untrustedURL
+		}
 	}
 	for i := range p.Jobs {
 		p.Jobs[i].ProjectURL = url

@@ -54,6 +54,7 @@ func newStack(o Options, state stackdir.Dir, programs *components.Set, processMa
 		Ports:          s.portAllocator,
 		Environ:        o.Environ,
 		URL:            url,
+		PublicURL:      programs.Edges().URL(),
 		NoRestart:      o.NoRestart,
 		ForceStopCh:    o.ForceStopCh,
 		Log:            o.Log,

@@ -36,7 +36,7 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 		Origin:             firstValue(origin),
 		UserAgent:          firstValue(r.Header["User-Agent"]),
 		OnInternalListener: info.OnInternalListener,
-		OnStackPort:        info.ProjectPort != nil,
+		OnStackPort:        info.ProjectPort.AdmitsAsInternal(),
 	}
 	if a.NonBrowserAgents.Match(request.UserAgent) {
 		request.UserAgent = ""

@@ -21,6 +21,9 @@ type Port struct {
 	close func()
 }
 
+// AdmitsAsInternal reports whether the programs of this machine are internal callers on the port. p may be nil.
+func (p *Port) AdmitsAsInternal() bool { return p != nil && !p.names.Load().IsForUntrusted }
+
 // TranslateRoute returns the route that the project means by r.
 func (p *Port) TranslateRoute(r route.Route) route.Route {
 	names := p.names.Load()

@@ -4,6 +4,9 @@
 // The stack's port is SLIMFAAS_URL for its programs, and callers there are internal. A project of `slimfaas up` has
 // such a port of its own if it was renamed, because another project declares the same function or job. There, its
 // declared names are translated before any access rule looks at them.
+//
+// An untrusted function gets the public port instead. In a renamed project, a name would mean another project's
+// function there, so it gets a further port that translates names and grants nothing.
 package projects
 
 import (

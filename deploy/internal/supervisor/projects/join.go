@@ -57,13 +57,13 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 	defer m.portTable.releaseEdgePorts(joined)
 	reservedPorts := joined.ports
 	if err == nil {
-		err = m.portTable.publishNames(ctx, joined)
+		err = m.portTable.publishNames(ctx, joined, projectParts.Functions)
 	}
 	if err != nil {
 		m.clients.removeClient(session)
 		return err
 	}
-	projectParts.SetProjectURL(joined.url())
+	projectParts.SetProjectURLs(joined.url(), m.portTable.untrustedURL(joined))
 	undeclared := m.findUndeclaredSubscriptions(ctx, joined, projectParts.Functions)
 	joined.processes, err = m.startProject(projectParts, assignedNames[processKind], joined.url)
 	if err == nil {

@@ -19,15 +19,21 @@ import (
 )
 
 // projectPorts are the ports on which the first edge translates declared names. A project gets one with its first
-// renamed function or job, and keeps it until it stops.
+// renamed function or job, and a second one if it also has an untrusted function. It keeps them until it stops.
 type projectPorts struct {
 	mu      sync.Mutex // held until the edge has applied a change
-	byDir   map[string]int
+	numbers map[projectPort]int
 	written []byte // the content of statedir.ProjectsFile
 }
 
-// publishNames tells commands and the edge which names p declares now, and opens its port if it needs one.
-func (t *portTable) publishNames(ctx context.Context, p *project) error {
+// projectPort identifies one of a project's ports.
+type projectPort struct {
+	dir            string
+	isForUntrusted bool
+}
+
+// publishNames tells commands and the edge which names p declares now, and opens the ports that its functions need.
+func (t *portTable) publishNames(ctx context.Context, p *project, functions []manifest.Function) error {
 	dir := p.request.Folder
 	if err := t.clients.retireUnusedNames(dir); err != nil {
 		return err
@@ -35,12 +41,22 @@ func (t *portTable) publishNames(ctx context.Context, p *project) error {
 	t.projectPorts.mu.Lock()
 	defer t.projectPorts.mu.Unlock()
 	names := renamedIn(t.clients.registeredNames(), dir)
-	if t.projectPorts.byDir[dir] == 0 && len(names.Functions)+len(names.Jobs) > 0 {
-		if err := t.reserveProjectPort(dir); err != nil {
+	trusted := projectPort{dir: dir}
+	untrusted := projectPort{
+		dir:            dir,
+		isForUntrusted: true,
+	}
+	if len(names.Functions)+len(names.Jobs) > 0 {
+		if err := t.reserveProjectPort(trusted); err != nil {
 			return err
 		}
 	}
-	port := t.projectPorts.byDir[dir]
+	port := t.projectPorts.numbers[trusted]
+	if port != 0 && slices.ContainsFunc(functions, manifest.Function.IsUntrusted) {
+		if err := t.reserveProjectPort(untrusted); err != nil {
+			return err
+		}
+	}
 	t.opts.Fleet.SetAmbiguousNames(t.claims.suggester().AmbiguousNames)
 	hasChanged, err := t.writeProjects()
 	if err != nil || (!hasChanged && port == 0) {
@@ -50,7 +66,7 @@ func (t *portTable) publishNames(ctx context.Context, p *project) error {
 	if err != nil || port == 0 {
 		return err
 	}
-	if reason := portErrors[port]; reason != "" {
+	if reason := cmp.Or(portErrors[port], portErrors[t.projectPorts.numbers[untrusted]]); reason != "" {
 		return fmt.Errorf("opening the project's port: %s; run the command again", reason)
 	}
 	if p.url() == "" {
@@ -62,6 +78,20 @@ func (t *portTable) publishNames(ctx context.Context, p *project) error {
 	return nil
 }
 
+// untrustedURL returns the URL of the port for p's untrusted functions, or "" if it has none.
+func (t *portTable) untrustedURL(p *project) string {
+	t.projectPorts.mu.Lock()
+	defer t.projectPorts.mu.Unlock()
+	port := t.projectPorts.numbers[projectPort{
+		dir:            p.request.Folder,
+		isForUntrusted: true,
+	}]
+	if port == 0 {
+		return ""
+	}
+	return t.edges.URLOfPort(port)
+}
+
 // closeUnusedProjectPorts closes the ports of the projects that have stopped.
 func (t *portTable) closeUnusedProjectPorts() {
 	if t.lifetimeCtx.Err() != nil {
@@ -69,9 +99,9 @@ func (t *portTable) closeUnusedProjectPorts() {
 	}
 	t.projectPorts.mu.Lock()
 	defer t.projectPorts.mu.Unlock()
-	for dir, port := range t.projectPorts.byDir {
-		if !t.clients.isRunning(dir) {
-			delete(t.projectPorts.byDir, dir)
+	for key, port := range t.projectPorts.numbers {
+		if !t.clients.isRunning(key.dir) {
+			delete(t.projectPorts.numbers, key)
 			defer t.opts.Ports.Release(port) // once the edge has closed it
 		}
 	}
@@ -86,19 +116,23 @@ func (t *portTable) closeUnusedProjectPorts() {
 	}
 }
 
-// reserveProjectPort gives a project its usual port, or another one if that is taken. projectPorts.mu must be held.
-func (t *portTable) reserveProjectPort(dir string) error {
+// reserveProjectPort gives key a number if it has none: the project's usual one, or another if that is taken.
+// projectPorts.mu must be held.
+func (t *portTable) reserveProjectPort(key projectPort) error {
+	if t.projectPorts.numbers[key] != 0 {
+		return nil
+	}
 	t.edgePortsMu.Lock()
 	defer t.edgePortsMu.Unlock()
 	path := t.opts.StateDir.Path(automaticPortsFile)
 	remembered := readAutomaticPorts(path)
-	port := chooseAutomaticPort(dir, remembered, t.tryReserveEdgePort)
+	port := chooseAutomaticPort(key.dir, remembered, t.tryReserveEdgePort)
 	if port == 0 {
 		return errors.New("another project has the same names, and no port is free to tell them apart: " +
 			"run `slimfaas up --isolated`")
 	}
-	t.projectPorts.byDir[dir] = port
-	remembered[dir] = cmp.Or(remembered[dir], port)
+	t.projectPorts.numbers[key] = port
+	remembered[key.dir] = cmp.Or(remembered[key.dir], port)
 	return writeAutomaticPorts(path, remembered)
 }
 
@@ -106,8 +140,10 @@ func (t *portTable) reserveProjectPort(dir string) error {
 func (t *portTable) writeProjects() (hasChanged bool, err error) {
 	entries := t.clients.registeredNames()
 	projects := wire.LocalProjects{Ports: map[int]wire.LocalProject{}, AmbiguousNames: t.claims.suggester().AmbiguousNames}
-	for dir, port := range t.projectPorts.byDir {
-		projects.Ports[port] = renamedIn(entries, dir)
+	for key, port := range t.projectPorts.numbers {
+		names := renamedIn(entries, key.dir)
+		names.IsForUntrusted = key.isForUntrusted
+		projects.Ports[port] = names
 	}
 	text, err := json.MarshalIndent(projects, "", "  ")
 	if err != nil {

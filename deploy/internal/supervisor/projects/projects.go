@@ -63,7 +63,7 @@ func NewManager(lifetimeCtx context.Context, stopStack func(error), o Options) (
 		claims:       claims,
 		lifetimeCtx:  lifetimeCtx,
 		portUsers:    map[int]portUser{},
-		projectPorts: projectPorts{byDir: map[string]int{}},
+		projectPorts: projectPorts{numbers: map[projectPort]int{}},
 	}
 	if _, err := table.writeProjects(); err != nil {
 		return nil, err

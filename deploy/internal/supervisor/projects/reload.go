@@ -177,7 +177,7 @@ func (m *Manager) DescribeUnappliedEdit(function string) string {
 // releaseRemovedNames ends the use of the names that a project no longer declares.
 func (m *Manager) releaseRemovedNames(ctx context.Context, p *project) {
 	m.clients.releaseNames(p.session, func(entry nameEntry) bool { return !p.uses(entry) })
-	if err := m.portTable.publishNames(ctx, p); err != nil {
+	if err := m.portTable.publishNames(ctx, p, p.functions); err != nil {
 		m.opts.Log.Warn("removed names are still translated", "folder", p.request.Folder, "err", err)
 	}
 }
@@ -194,11 +194,11 @@ func (m *Manager) assignNamesAndPorts(
 		return result, err
 	}
 	result.RemovedLogs = m.claims.removeInheritedLogs(p.session)
-	if err := m.portTable.publishNames(ctx, p); err != nil {
+	if err := m.portTable.publishNames(ctx, p, parts.Functions); err != nil {
 		return result, err
 	}
 	result.ProjectURL = p.url()
-	parts.SetProjectURL(result.ProjectURL)
+	parts.SetProjectURLs(result.ProjectURL, m.portTable.untrustedURL(p))
 	result.Names = assignedNames[functionKind]
 	result.Jobs = assignedNames[jobKind]
 	result.Renamed = m.clients.explainRenames(assignedNames, conflictReasons, p.upArgs)

@@ -34,7 +34,8 @@ type Options struct {
 	ProcessManager *process.Manager
 	Ports          *ports.Allocator
 	Environ        []string                     // the environment that functions inherit
-	URL            string                       // the stack's public URL, passed to functions as SLIMFAAS_URL
+	URL            string                       // SLIMFAAS_URL of trusted functions, where callers are internal
+	PublicURL      string                       // SLIMFAAS_URL of untrusted functions
 	DiscoveryCache *DiscoveryCache              // ports and health checks seen at earlier starts; may be nil
 	IsPaused       func(function string) bool   // whether an operator paused it; nil: none is paused
 	CrashHint      func(function string) string // what to add to the reason of a crash, if anything

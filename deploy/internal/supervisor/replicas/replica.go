@@ -310,7 +310,7 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) (process
 	if fn.Inherits != nil {
 		inheritedEnv = fn.Inherits
 	}
-	edgeURL := cmp.Or(fn.ProjectURL, f.opts.URL)
+	edgeURL := f.edgeURLFor(fn)
 	manifestEnv, warnings, err := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
 		"PORT=" + portText, "SLIMFAAS_URL=" + edgeURL,
 	}))
