@@ -71,8 +71,8 @@ func detectDjango(pr project) (*startCommand, error) {
 var (
 	// pythonImportPattern captures the top-level module of an import statement.
 	pythonImportPattern = lazyregexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
-	// streamlitImportPattern also finds the import in a list, after a semicolon, or after a byte order mark.
-	streamlitImportPattern = lazyregexp.MustCompile(`(?m)(?:^\x{FEFF}?|;)\s*import\s+(?:[\w. ]+,\s*)*streamlit\b`)
+	// streamlitImportPattern also finds the import in a list, or after a semicolon.
+	streamlitImportPattern = lazyregexp.MustCompile(`(?m)(?:^|;)\s*import\s+(?:[\w. ]+,\s*)*streamlit\b`)
 	// asgiAppPattern captures the variable in an assignment such as `app = FastAPI()`.
 	asgiAppPattern = lazyregexp.MustCompile(
 		`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)

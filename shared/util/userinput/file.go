@@ -1,35 +1,23 @@
 package userinput
 
 import (
-	"encoding/binary"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // NormalizeFile converts the content of a text file that a user typed to UTF-8 with LF line endings and no
 // byte order mark. It decodes UTF-16, as written by Windows PowerShell, if there is a byte order mark.
 func NormalizeFile(content string) string {
-	switch {
-	case strings.HasPrefix(content, "\xff\xfe"):
-		content = fromUTF16(content, binary.LittleEndian)
-	case strings.HasPrefix(content, "\xfe\xff"):
-		content = fromUTF16(content, binary.BigEndian)
-	}
-	content = strings.ReplaceAll(strings.TrimPrefix(content, byteOrderMark), "\r\n", "\n")
+	// This cannot fail: invalid UTF-16 becomes U+FFFD, and any other text passes unchanged.
+	content, _, _ = transform.String(unicode.BOMOverride(transform.Nop), content)
+	content = strings.ReplaceAll(content, "\r\n", "\n")
 	if !strings.Contains(content, "\n") {
 		content = strings.ReplaceAll(content, "\r", "\n")
 	}
 	return content
-}
-
-func fromUTF16(content string, order binary.ByteOrder) string {
-	raw := []byte(content)
-	units := make([]uint16, 0, len(raw)/2)
-	for ; len(raw) >= 2; raw = raw[2:] {
-		units = append(units, order.Uint16(raw))
-	}
-	return string(utf16.Decode(units))
 }
 
 // DiagnoseYAML looks for common causes of YAML errors that parsers explain badly: invalid UTF-8, a Markdown

@@ -9,7 +9,10 @@ func TestNormalizeFile(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]string{
 		"a\nb": "a\nb", "\ufeffa\r\nb\r\n": "a\nb\n", "a\rb\r": "a\nb\n", "10%\r20%\n": "10%\r20%\n", "": "", "\ufeff": "",
-		"\xff\xfea\x00\r\x00\n\x00\xe9\x00": "a\né", "\xfe\xff\x00a\x00\n": "a\n", "\xff\xfea": "",
+		"\xff\xfea\x00\r\x00\n\x00\xe9\x00": "a\né", "\xfe\xff\x00a\x00\n": "a\n", "\xff\xfea": "\ufffd",
+		"\xff\xfe\x3d\xd8\x00\xde": "😀", "\xff\xfe": "", "a": "a",
+		// Latin-1 stays as it is, so that callers can report it.
+		"caf\xe9": "caf\xe9", "\ufeffcaf\xe9": "caf\xe9",
 	} {
 		if got := NormalizeFile(content); got != want {
 			t.Errorf("%q became %q, expected %q", content, got, want)
