@@ -268,7 +268,7 @@ func (l *loop) endCall(x *exchange, responseCompleted bool) {
 	}
 	switch {
 	case body.MayLeaveBodyUnread():
-		l.Pool.PrepareClose(x.replicaConn.FD, body, !response.CanReuseReplicaConn, l.now)
+		l.Pool.PrepareClose(x.replicaConn.FD, body, !response.CanReuseReplicaConn)
 	case responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed:
 		l.connsByFD[x.replicaConn.FD] = nil
 		l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it

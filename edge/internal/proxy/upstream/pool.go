@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
 )
@@ -68,7 +70,7 @@ type Pool struct {
 	options Options
 	http2   *http2Pool // for gRPC
 
-	normalCloses closeLimiter // after rejections
+	normalCloses *rate.Limiter // after rejections
 
 	mu            sync.Mutex // guards all below
 	idleByAddress map[string][]idleConn
@@ -109,6 +111,7 @@ func NewPool(o Options) *Pool {
 	return &Pool{
 		options:         o,
 		http2:           newHTTP2Pool(o),
+		normalCloses:    newCloseLimiter(),
 		idleByAddress:   map[string][]idleConn{},
 		unreliableUntil: map[string]time.Time{},
 	}

@@ -7,7 +7,7 @@ import (
 
 func TestNormalClosesAreLimited(t *testing.T) {
 	t.Parallel()
-	var limiter closeLimiter
+	limiter := newCloseLimiter()
 	now := time.Now()
 	for _, step := range []struct {
 		pause time.Duration
@@ -16,7 +16,7 @@ func TestNormalClosesAreLimited(t *testing.T) {
 		now = now.Add(step.pause)
 		got := 0
 		for range 5000 {
-			if limiter.take(now) {
+			if limiter.AllowN(now, 1) {
 				got++
 			}
 		}

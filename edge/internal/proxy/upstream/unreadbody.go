@@ -3,9 +3,10 @@ package upstream
 import (
 	"net/http"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
@@ -48,34 +49,21 @@ const (
 	normalCloseInterval = 10 * time.Millisecond
 )
 
-// closeLimiter is a token bucket for normal closes. The zero value is full.
-type closeLimiter struct {
-	mu     sync.Mutex
-	fullAt time.Time
-}
-
-// take removes a token, and reports whether there was one.
-func (l *closeLimiter) take(now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	refillTime := max(l.fullAt.Sub(now), 0) + normalCloseInterval
-	if refillTime > normalCloseBurst*normalCloseInterval {
-		return false
-	}
-	l.fullAt = now.Add(refillTime)
-	return true
+// newCloseLimiter returns a full token bucket for normal closes.
+func newCloseLimiter() *rate.Limiter {
+	return rate.NewLimiter(rate.Every(normalCloseInterval), normalCloseBurst)
 }
 
 // PrepareClose chooses how a socket will close after an exchange that may have left its body unread, once nothing more
 // is to be read from it. It closes normally, because some servers log every reset. Only in a flood of such exchanges
 // is it reset, which frees its port. replicaCloses is true if the response has announced the end of the connection.
-func (p *Pool) PrepareClose(fd int, x BodyExchange, replicaCloses bool, now time.Time) {
+func (p *Pool) PrepareClose(fd int, x BodyExchange, replicaCloses bool) {
 	// A FIN would keep the port if it crossed that of the replica, or waited behind a body that nobody reads.
 	maySendFIN := !replicaCloses && socket.UnackedBytes(uintptr(fd)) == 0
 	if !maySendFIN && !x.isRejection() {
 		return // a replica may acknowledge a request first and read it afterwards, and a reset would cut its body
 	}
-	if p.normalCloses.take(now) {
+	if p.normalCloses.Allow() {
 		return
 	}
 	if maySendFIN && setResetAfterFIN(fd) == nil {
@@ -119,7 +107,7 @@ func (c *Conn) Close() error {
 	hasResponse := c.responseStatus.Swap(0) >= http.StatusOK
 	if hasResponse && mayLeaveBodyUnread && c.idleChecker.rawConn != nil {
 		_ = c.idleChecker.rawConn.Control(func(fd uintptr) { // fails only for a closed connection
-			c.pool.PrepareClose(int(fd), x, c.replicaCloses.Load(), time.Now())
+			c.pool.PrepareClose(int(fd), x, c.replicaCloses.Load())
 		})
 	}
 	return c.Conn.Close()
