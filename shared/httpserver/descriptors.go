@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -30,7 +32,7 @@ var (
 	// descriptorWaiterCount counts the requests in progress that wait for a descriptor. They take precedence over
 	// new connections.
 	descriptorWaiterCount atomic.Int64
-	lastExhaustionLogAt   atomic.Int64 // Unix nanoseconds
+	exhaustionWarning     = rate.Sometimes{Interval: exhaustionLogInterval}
 )
 
 // isOutOfDescriptors reports whether err says that the process or the system can open no more files.
@@ -61,12 +63,10 @@ func reclaimDescriptors(cause error) {
 	now := time.Now()
 	for key := range runningServers.Range {
 		s := key.(*Server)
-		loggedAt := lastExhaustionLogAt.Load()
-		if now.UnixNano()-loggedAt >= int64(exhaustionLogInterval) &&
-			lastExhaustionLogAt.CompareAndSwap(loggedAt, now.UnixNano()) {
+		exhaustionWarning.Do(func() {
 			s.options.Log.Warn("out of file descriptors: closing idle connections and delaying new ones; raise the open file "+
 				"limit (ulimit -n)", "err", cause)
-		}
+		})
 		candidates, areSilent := s.conns.reclaimableConns(now)
 		for _, c := range candidates {
 			// Close only connections with no sign of a request: idle with nothing received since, idle HTTP/2

@@ -23,6 +23,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
@@ -51,12 +53,12 @@ type Files struct {
 	requiredNames []string
 	log           *slog.Logger
 	current       atomic.Pointer[credentials]
+	rejectionLogs *rate.Limiter
 
 	mu                     sync.Mutex   // guards the fields below
 	lastReloadError        string       // the last error logged; empty after a successful reload
 	expiryWarnedFor        *credentials // the credentials whose expiry was already logged
-	lastRejectionLogAt     time.Time
-	unloggedRejectionCount int // rejected peers that were not logged since lastRejectionLogAt
+	unloggedRejectionCount int          // rejected peers that were not logged since the last that was
 }
 
 // credentials is a validated snapshot of the three files.
@@ -88,7 +90,12 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 			"reading the certificates in %s: %s is missing: provide all of %s, %s and %s to enable TLS, or none to disable it",
 			dir, strings.Join(missingFiles, " and "), CAFile, CertFile, KeyFile)
 	}
-	f := &Files{dir: dir, requiredNames: requiredNames, log: log}
+	f := &Files{
+		dir:           dir,
+		requiredNames: requiredNames,
+		log:           log,
+		rejectionLogs: rate.NewLimiter(rate.Every(rejectionLogInterval), 1),
+	}
 	if _, err := f.Reload(); err != nil {
 		return nil, err
 	}
@@ -257,14 +264,12 @@ func (f *Files) verifyPeer(s tls.ConnectionState, allowedNames []string, usages 
 func (f *Files) logRejection(leaf *x509.Certificate, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := time.Now()
-	if now.Sub(f.lastRejectionLogAt) < rejectionLogInterval {
+	if !f.rejectionLogs.Allow() {
 		f.unloggedRejectionCount++
 		return
 	}
 	f.log.Warn("peer certificate rejected", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err,
 		"unlogged", f.unloggedRejectionCount)
-	f.lastRejectionLogAt = now
 	f.unloggedRejectionCount = 0
 }
 

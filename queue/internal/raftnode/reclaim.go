@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
@@ -55,7 +57,7 @@ func (n *Node) deleteSparesIfInExcess() error {
 // runReclaim reclaims space whenever watchDisk asks for it, until the node stops.
 func (n *Node) runReclaim() {
 	var peakBytes int64 // the most that the node's files have taken since it began to reject calls
-	var warnedAt time.Time
+	warning := rate.Sometimes{Interval: disk.RepeatLogInterval}
 	for {
 		select {
 		case <-n.lifetime.Done():
@@ -77,9 +79,8 @@ func (n *Node) runReclaim() {
 			err = errors.Join(err, n.disk.RefreshAfterReclaim())
 		}
 		n.stopIfDamaged(err)
-		if err != nil && n.lifetime.Err() == nil && time.Since(warnedAt) >= disk.RepeatLogInterval {
-			warnedAt = time.Now()
-			n.log.Warn("failed to reclaim disk space", "err", err)
+		if err != nil && n.lifetime.Err() == nil {
+			warning.Do(func() { n.log.Warn("failed to reclaim disk space", "err", err) })
 		}
 		notify.Sleep(n.lifetime, reclaimInterval)
 	}

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // Errors returned by Pool.Take.
@@ -66,17 +68,23 @@ type Pool struct {
 	resourceName string
 	rule         Rule
 	capacity     int64
+	warning      rate.Sometimes
 
 	mu            sync.Mutex // guards all below
 	totalInUse    int64
 	inUseByCaller map[Caller]int64
-	lastWarningAt time.Time
 }
 
 // NewPool returns a pool with the given total capacity. resource is a plural noun phrase that names it in
 // logs.
 func NewPool(resource string, capacity int64, rule Rule) *Pool {
-	return &Pool{resourceName: resource, rule: rule, capacity: capacity, inUseByCaller: map[Caller]int64{}}
+	return &Pool{
+		resourceName:  resource,
+		rule:          rule,
+		capacity:      capacity,
+		warning:       rate.Sometimes{Interval: warnInterval},
+		inUseByCaller: map[Caller]int64{},
+	}
 }
 
 // Take reserves n units for c, which must be released later. It reserves nothing if it returns an error.
@@ -122,12 +130,9 @@ func (p *Pool) InUse() int64 {
 const warnInterval = time.Minute
 
 // warnAtMostOncePerInterval logs that c is at its limit, unless a warning was logged within warnInterval. The
-// warning helps operators notice that c is in fact many clients behind one address. p.mu must be held.
+// warning helps operators notice that c is in fact many clients behind one address.
 func (p *Pool) warnAtMostOncePerInterval(c Caller) {
-	if now := time.Now(); now.Sub(p.lastWarningAt) >= warnInterval {
-		p.lastWarningAt = now
-		WarnCallerLimit(p.rule.Log, p.resourceName, c.Name(), p.rule.CallerLimit(p.capacity))
-	}
+	p.warning.Do(func() { WarnCallerLimit(p.rule.Log, p.resourceName, c.Name(), p.rule.CallerLimit(p.capacity)) })
 }
 
 // WarnCallerLimit logs that a caller has reached its limit for a resource.

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
@@ -32,13 +34,13 @@ type Budget struct {
 	lastSequence atomic.Uint64
 	intake       *intake
 	admission    *admission
+	warning      rate.Sometimes
 
 	mu            sync.Mutex // guards all below
 	charges       map[*Stream]charge
 	bytesByCaller map[quota.Caller]int64
 	totalBytes    int64
 	evictedCount  uint64
-	lastWarningAt time.Time
 }
 
 // charge is what one stalled stream counts against the budget.
@@ -54,6 +56,7 @@ func NewBudget(maxBytes int64, log *slog.Logger) *Budget {
 		log:           log,
 		intake:        newIntake(),
 		admission:     newAdmission(),
+		warning:       rate.Sometimes{Interval: warnInterval},
 		charges:       map[*Stream]charge{},
 		bytesByCaller: map[quota.Caller]int64{},
 	}
@@ -129,11 +132,10 @@ func evictsBefore(a, b *Stream) bool {
 	}
 }
 
-// warnAtMostOncePerInterval logs that a stream of caller is evicted. b.mu must be held.
+// warnAtMostOncePerInterval logs that a stream of caller is evicted.
 func (b *Budget) warnAtMostOncePerInterval(caller quota.Caller) {
-	if now := time.Now(); now.Sub(b.lastWarningAt) >= warnInterval {
-		b.lastWarningAt = now
+	b.warning.Do(func() {
 		b.log.Warn("too many stalled HTTP/2 streams; ending some of the caller that holds the most; "+
 			"to allow more, raise EDGE_MAX_STALLED_BYTES", "caller", caller.Name(), "limit", b.maxBytes)
-	}
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // RepeatLogInterval is the minimum time between two log lines about one failure that a full disk causes. The log is
@@ -22,30 +24,33 @@ var fullDiskTexts = []string{
 // LimitFullDiskLines returns a logger that writes each warning or error about a full disk, on this node or another,
 // at most once a minute. It passes all other lines on.
 func LimitFullDiskLines(log *slog.Logger) *slog.Logger {
-	return slog.New(limitingHandler{Handler: log.Handler(), lines: &loggedLines{at: map[string]time.Time{}}})
+	return slog.New(limitingHandler{Handler: log.Handler(), limits: &sync.Map{}})
 }
 
 type limitingHandler struct {
 	slog.Handler
-	lines *loggedLines
+	// limits has a *rate.Sometimes for each message. Messages are constants, so their number is bounded.
+	limits *sync.Map
 }
 
 // Handle implements slog.Handler.
-func (h limitingHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level >= slog.LevelWarn && isAboutFullDisk(r) && !h.lines.tryRecord(r.Message, r.Time) {
-		return nil
+func (h limitingHandler) Handle(ctx context.Context, r slog.Record) (err error) {
+	if r.Level < slog.LevelWarn || !isAboutFullDisk(r) {
+		return h.Handler.Handle(ctx, r)
 	}
-	return h.Handler.Handle(ctx, r)
+	limit, _ := h.limits.LoadOrStore(r.Message, &rate.Sometimes{Interval: RepeatLogInterval})
+	limit.(*rate.Sometimes).Do(func() { err = h.Handler.Handle(ctx, r) })
+	return err
 }
 
 // WithAttrs implements slog.Handler.
 func (h limitingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return limitingHandler{Handler: h.Handler.WithAttrs(attrs), lines: h.lines}
+	return limitingHandler{Handler: h.Handler.WithAttrs(attrs), limits: h.limits}
 }
 
 // WithGroup implements slog.Handler.
 func (h limitingHandler) WithGroup(name string) slog.Handler {
-	return limitingHandler{Handler: h.Handler.WithGroup(name), lines: h.lines}
+	return limitingHandler{Handler: h.Handler.WithGroup(name), limits: h.limits}
 }
 
 func isAboutFullDisk(r slog.Record) (found bool) {
@@ -56,21 +61,4 @@ func isAboutFullDisk(r slog.Record) (found bool) {
 		return !found
 	})
 	return found
-}
-
-// loggedLines remembers when each message was last written. Messages are constants, so their number is bounded.
-type loggedLines struct {
-	mu sync.Mutex // guards at
-	at map[string]time.Time
-}
-
-// tryRecord reports whether the message may be written now, and if so records that it was.
-func (l *loggedLines) tryRecord(message string, now time.Time) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if now.Sub(l.at[message]) < RepeatLogInterval {
-		return false
-	}
-	l.at[message] = now
-	return true
 }
