@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -207,9 +208,8 @@ func (f *Follower) backoffAfterFailure(message string, attributes ...any) time.D
 	if !f.Table.Synced() && f.failureCount < maxFastUnsyncedRetries {
 		maxDelay = maxUnsyncedBackoff
 	}
-	delay := min(minBackoff<<min(f.failureCount, 10), maxDelay)
 	f.failureCount++
-	return delay
+	return backoff.Delay(f.failureCount, minBackoff, maxDelay)
 }
 
 // pullAndApply pulls the records newer than since, or all if it is nil, applies each page as it arrives, and

@@ -179,7 +179,7 @@ func (b *batcher) sendLoop() {
 		url, err := b.client.leader.find(b.client.lifetimeCtx)
 		if err != nil {
 			b.failLeaderlessOps()
-			notify.Sleep(b.client.lifetimeCtx, backoff(failures))
+			notify.Sleep(b.client.lifetimeCtx, retryDelay(failures))
 			failures++
 			continue
 		}
@@ -200,7 +200,7 @@ func (b *batcher) sendLoop() {
 		// After the first failure, retry immediately, because a follower's NotLeader error usually names the
 		// leader. A second failure in a row means that an election is in progress.
 		if failures > 0 {
-			notify.Sleep(b.client.lifetimeCtx, backoff(failures-1))
+			notify.Sleep(b.client.lifetimeCtx, retryDelay(failures-1))
 		}
 		failures++
 	}

@@ -109,7 +109,7 @@ func (b *Body) Next() ([]byte, error) {
 		case isPermanentReadError(err) || time.Since(firstFailureAt) > bodyStallTimeout:
 			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.sizeBytes, err)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
-			notify.Sleep(b.ctx, backoff(failures))
+			notify.Sleep(b.ctx, retryDelay(failures))
 		}
 	}
 }

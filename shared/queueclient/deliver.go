@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -47,7 +48,7 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 		c.failedStreamCount++ // reset by a Welcome
 		c.mu.Unlock()
 		if failureCount > 1 { // the first retry has no delay, because it usually follows a redirect to the leader
-			notify.Sleep(ctx, min(minBackoff<<min(failureCount-2, 10), maxDeliverBackoff))
+			notify.Sleep(ctx, backoff.Delay(failureCount-1, minBackoff, maxDeliverBackoff))
 		}
 		url, err := c.leader.find(ctx)
 		switch {

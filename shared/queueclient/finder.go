@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -168,7 +169,7 @@ func nodeURL(address string, tlsConfig *tls.Config) string {
 	return "https://" + address
 }
 
-// backoff returns the delay before the next attempt after failureCount failed ones.
-func backoff(failureCount int) time.Duration {
-	return min(minBackoff<<min(failureCount, 10), maxBackoff)
+// retryDelay returns the delay before the next attempt after failureCount failed ones.
+func retryDelay(failureCount int) time.Duration {
+	return backoff.Delay(failureCount+1, minBackoff, maxBackoff)
 }

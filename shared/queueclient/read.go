@@ -160,7 +160,7 @@ func callLeader[T any](
 		case time.Since(leaderlessSince) > c.options.LeaderWait:
 			return nil, fmt.Errorf("%s: %w (%w)", operation, ErrNoLeader, lastErr)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
-			notify.Sleep(ctx, backoff(failures))
+			notify.Sleep(ctx, retryDelay(failures))
 		}
 		failures++
 	}

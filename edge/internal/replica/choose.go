@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -262,7 +263,7 @@ func (s *replicaState) admitUnlessTrialTaken() bool {
 
 // suspicionDuration returns the length of the nth consecutive suspicion, counting from 1.
 func suspicionDuration(n int32) time.Duration {
-	return min(minSuspicionDuration<<min(max(n-1, 0), 10), maxSuspicionDuration)
+	return backoff.Delay(int(n), minSuspicionDuration, maxSuspicionDuration)
 }
 
 // markSuspected starts a suspicion of the replica, unless one is in effect.

@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -34,8 +35,8 @@ type waitQueue struct {
 	// The fields below are used only by the serving goroutine. scaleUpSeenAt is when it first saw a desired
 	// replica count above 0, and addressSeenAt when it first saw a replica with an address.
 	scaleUpSeenAt, addressSeenAt time.Time
-	nextWakeAt                   time.Time     // when the wake is next published; zero means immediately
-	wakeBackoff                  time.Duration // the delay that will follow that wake
+	nextWakeAt                   time.Time // when the wake is next published; zero means immediately
+	unansweredWakes              int       // published since a scaler last asked for replicas
 }
 
 // waitRequest describes a request that needs a replica.
@@ -130,7 +131,7 @@ func (wq *waitQueue) run(ctx context.Context) {
 	wq.scaleUpSeenAt = time.Time{}
 	wq.addressSeenAt = time.Time{}
 	wq.nextWakeAt = time.Time{}
-	wq.wakeBackoff = minWakeBackoff
+	wq.unansweredWakes = 0
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -278,17 +279,16 @@ func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded
 	now := time.Now()
 	if wq.scalerWantsReplicas() && !wq.hasOnlyDrainingReplicas() {
 		wq.nextWakeAt = time.Time{}
-		wq.wakeBackoff = minWakeBackoff
+		wq.unansweredWakes = 0
 		return 0, false
 	}
 	if now.Before(wq.nextWakeAt) {
 		return wq.nextWakeAt.Sub(now), true
 	}
-	delay := wq.wakeBackoff
-	if err := wq.publishWake(now); err != nil {
-		delay = minWakeBackoff // the bus is down; retry soon, until the callers time out
-	} else {
-		wq.wakeBackoff = min(2*wq.wakeBackoff, maxWakeBackoff)
+	delay := minWakeBackoff // if the bus is down, retry soon, until the callers time out
+	if err := wq.publishWake(now); err == nil {
+		wq.unansweredWakes++
+		delay = backoff.Delay(wq.unansweredWakes, minWakeBackoff, maxWakeBackoff)
 	}
 	wq.nextWakeAt = now.Add(delay)
 	return delay, true

@@ -2,7 +2,11 @@
 // like Kubernetes' CrashLoopBackOff. It has no side effects.
 package crashloop
 
-import "time"
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
+)
 
 const (
 	// ResetAfter is how long a replica must stay up for its count of consecutive crashes to be reset.
@@ -17,7 +21,7 @@ func Delay(failures int) time.Duration {
 	if failures <= 0 {
 		return 0
 	}
-	return min(maxDelay, time.Second<<min(failures-1, 10))
+	return backoff.Delay(failures, time.Second, maxDelay)
 }
 
 // NextCrashCount returns the number of consecutive crashes, given the previous number and the uptime of the replica

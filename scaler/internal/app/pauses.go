@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
@@ -26,16 +27,16 @@ const (
 func (a *App) watchPauses(ctx context.Context) error {
 	var savedPauses []string
 	startedAt := time.Now()
-	everSaved, backoff := false, pausesInitialBackoff
+	everSaved, failures := false, 0
 	for ctx.Err() == nil {
 		err := a.readPauses(ctx, time.Since(startedAt) > staleReadDelay)
 		if err != nil {
 			a.Log.Debug("cannot read paused functions; retrying", "err", err)
-			notify.Sleep(ctx, backoff)
-			backoff = min(2*backoff, pausesReadTimeout)
+			failures++
+			notify.Sleep(ctx, backoff.Delay(failures, pausesInitialBackoff, pausesReadTimeout))
 			continue
 		}
-		backoff = pausesInitialBackoff
+		failures = 0
 		paused := a.workloads.Snapshot().PausedKeys()
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
 			// bin/local, which runs functions as processes on this machine, reads this list so that it does

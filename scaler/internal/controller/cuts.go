@@ -70,7 +70,7 @@ func (t *leaderTerm) reportCuts(now time.Time, f *workload.Function, st *functio
 // reportCutsOfDependents logs the work of a group member's dependents that has outlasted their drain, and remembers it
 // for both functions. The member is about to stop.
 func (t *leaderTerm) reportCutsOfDependents(now time.Time, f *workload.Function, st *functionState) {
-	if st.backoff > 0 { // the stop is being repeated
+	if st.failedRequests > 0 { // the stop is being repeated
 		return
 	}
 	limits := t.drainLimits(drain.GroupSwitch, nil)

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 )
 
 const (
@@ -28,12 +29,17 @@ type scaleRequests struct {
 	scaleOutcomeUnknown  bool                  // the last request may or may not have taken effect
 	unansweredRevision   orchestrator.Revision // the precondition of that request
 	retryAt              time.Time
-	backoff              time.Duration
+	failedRequests       int   // consecutive ones; a conflict is no failure
 	stopErr              error // why the last request failed, if that was to stop replicas
 	// lastScaleResponse is the scale that the orchestrator last returned. It is kept while the watch still shows
 	// one of staleRevisions.
 	lastScaleResponse *orchestrator.ScaleResult
 	staleRevisions    []orchestrator.Revision
+}
+
+// retryDelay returns the pause that follows the last failed request.
+func (s *scaleRequests) retryDelay() time.Duration {
+	return backoff.Delay(s.failedRequests, initialBackoff, maxBackoff)
 }
 
 // scaleUp is a function that needs more replicas than it has.
@@ -223,7 +229,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 	switch {
 	case result.err == nil:
 		t.totals.ScaleRequests++
-		st.backoff = 0
+		st.failedRequests = 0
 		st.retryAt = time.Time{}
 		if result.replicasBefore == 0 && result.request.Replicas == 0 {
 			st.retryAt = now.Add(initialBackoff) // only the watch shows that stopFrozenIfPaused has had its effect
@@ -241,7 +247,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 			st.drain = st.drain.WithoutStoppable()
 		}
 	case errors.As(result.err, &conflict):
-		st.backoff, st.retryAt = 0, now.Add(initialBackoff)
+		st.failedRequests, st.retryAt = 0, now.Add(initialBackoff)
 		st.recordScaleResponse(result.request.IfRevision, conflict.Current)
 		if st.scaleOutcomeUnknown {
 			st.assumeVictimsStopped(now)
@@ -251,8 +257,8 @@ func (t *leaderTerm) handleResult(result taskResult) {
 		t.resignErr = result.err
 	default:
 		t.totals.FailedRequests++
-		st.backoff = min(max(2*st.backoff, initialBackoff), maxBackoff)
-		st.retryAt = now.Add(st.backoff)
+		st.failedRequests++
+		st.retryAt = now.Add(st.retryDelay())
 		if result.request.Replicas < result.replicasBefore {
 			st.stopErr = result.err
 		}
@@ -260,6 +266,6 @@ func (t *leaderTerm) handleResult(result taskResult) {
 			st.scaleOutcomeUnknown = true
 			st.unansweredRevision = result.request.IfRevision
 		}
-		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", st.backoff)
+		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", st.retryDelay())
 	}
 }

@@ -74,7 +74,7 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 		WaitingFor:          st.waitingFor,
 		IsForced:            st.operatorTimeout != nil && st.operatorTimeout.timeout == 0,
 	}
-	if st.stopErr != nil && st.backoff == maxBackoff { // not for a brief failure
+	if st.stopErr != nil && st.retryDelay() == maxBackoff { // not for a brief failure
 		in.StopError = st.stopErr.Error()
 	}
 	in.KubectlTarget = strings.ToLower(f.Kind) + "/" + strings.TrimSuffix(f.Name, "."+f.Namespace) + " -n " + f.Namespace

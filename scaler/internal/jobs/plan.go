@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 )
 
 // Run is the queue's record of one execution of a job.
@@ -268,6 +269,6 @@ func (p *Plan) recheckAt(at time.Time) {
 // AfterFailure returns the state after another failed pull. The delay starts at 10 s and doubles up to five
 // minutes.
 func (b ImageBackoff) AfterFailure(now time.Time, detail string) ImageBackoff {
-	delay := min(5*time.Minute, 10*time.Second<<min(b.Failures, 5))
+	delay := backoff.Delay(b.Failures+1, 10*time.Second, 5*time.Minute)
 	return ImageBackoff{Failures: b.Failures + 1, RetryAt: now.Add(delay), LastError: detail}
 }

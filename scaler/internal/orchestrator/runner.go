@@ -7,6 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 )
 
 // Runner is implemented by orchestrators that can run jobs. A job is a configured task, and a run is one
@@ -132,5 +133,5 @@ type Run struct {
 // MaxRetryDelay returns how long a platform may back off before the run's next attempt. Kubernetes waits longest: 10 s,
 // doubled after each attempt, up to 10 minutes.
 func (r Run) MaxRetryDelay() time.Duration {
-	return min(10*time.Minute, 10*time.Second<<min(max(r.Attempts-1, 0), 6))
+	return backoff.Delay(r.Attempts, 10*time.Second, 10*time.Minute)
 }

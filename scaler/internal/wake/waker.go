@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -74,7 +75,7 @@ type pendingWake struct {
 	succeededAt       time.Time             // of the last successful request, or zero
 	succeededRevision orchestrator.Revision // what the watch showed at that time
 	retryAt           time.Time
-	backoff           time.Duration
+	failures          int                   // consecutive ones; a conflict is no failure
 	conflictRevision  orchestrator.Revision // from a conflict response, newer than the watch; may be empty
 }
 
@@ -253,7 +254,7 @@ func (w *Waker) startDueWakes(
 		w.watchGeneration = workloads.WatchGeneration
 		for _, pw := range w.pending {
 			pw.retryAt = time.Time{}
-			pw.backoff = 0
+			pw.failures = 0
 		}
 	}
 	w.dropCancelled(workloads, now)
@@ -361,7 +362,7 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 	if err == nil {
 		pw.succeededAt = now
 		pw.succeededRevision = f.Revision
-		pw.backoff = 0
+		pw.failures = 0
 		pw.conflictRevision = ""
 		delete(w.lastRefusal, f.Name)
 	} else {
@@ -370,8 +371,8 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 			w.lastRefusal[f.Name] = refusal{err, now}
 		}
 		if conflict == nil {
-			pw.backoff = min(max(2*pw.backoff, initialBackoff), maxBackoff)
-			pw.retryAt = now.Add(pw.backoff)
+			pw.failures++
+			pw.retryAt = now.Add(backoff.Delay(pw.failures, initialBackoff, maxBackoff))
 		}
 	}
 	w.mu.Unlock()

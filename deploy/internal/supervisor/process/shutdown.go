@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
@@ -163,7 +164,8 @@ func (t *processTree) terminate(gracePeriod time.Duration) (graceExpired bool) {
 	defer deadline.Stop()
 	exited := t.root.exited
 	var resume <-chan struct{}
-	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
+	for polls := 1; ; polls++ {
+		interval := backoff.Delay(polls, minPollInterval, maxPollInterval)
 		t.signalOrphans()
 		select {
 		case <-lastChanceTimer.C:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -127,12 +128,13 @@ func (r *Restarter) Shutdown() {
 
 func (r *Restarter) run() {
 	defer r.publish(wire.LocalComponent{Removed: r.config.IsHelper})
-	delay, exitCount := minRestartDelay, 0
+	exitCount := 0
+	backoffStep := 0 // like exitCount, but awaitNextStart does not reset it
 	for {
 		startedAt := time.Now()
 		exit, stopped := r.runOnce(exitCount)
 		if stopped || time.Since(startedAt) > backoffResetUptime {
-			delay = minRestartDelay
+			backoffStep = 0
 			exitCount = 0
 		}
 		if !stopped {
@@ -154,10 +156,10 @@ func (r *Restarter) run() {
 			if r.config.OnExit != nil {
 				r.config.OnExit(exit)
 			}
-			if r.awaitNextStart(exit.WillRestart, delay) {
+			backoffStep++
+			if r.awaitNextStart(exit.WillRestart, backoff.Delay(backoffStep, minRestartDelay, maxRestartDelay)) {
 				exitCount = 0
 			}
-			delay = min(2*delay, maxRestartDelay)
 		}
 		select {
 		case <-r.stopCh:

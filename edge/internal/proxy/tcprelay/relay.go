@@ -16,6 +16,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 )
 
 const (
@@ -116,9 +118,8 @@ func (r *relay) endDirection(dst, src *end, err error) {
 // resetAfterDelivery resets both connections once dst has received what was written to it, because a reset discards
 // unsent bytes. If dst stops reading, check ends the wait.
 func (r *relay) resetAfterDelivery(dst *end) {
-	for delay := time.Millisecond; !r.isOver.Load() && dst.unackedBytes() > 0; {
-		time.Sleep(delay)
-		delay = min(2*delay, maxDeliveryPollInterval)
+	for polls := 1; !r.isOver.Load() && dst.unackedBytes() > 0; polls++ {
+		time.Sleep(backoff.Delay(polls, time.Millisecond, maxDeliveryPollInterval))
 	}
 	r.reset()
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/util/backoff"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -52,7 +53,7 @@ type eventHandler interface {
 func (d *Driver) watch(
 	ctx context.Context, path string, newHandler func() eventHandler, onDisconnect func(error),
 ) error {
-	backoff := minBackoff
+	failures := 0
 	for {
 		gotSnapshot, err := d.watchOnce(ctx, path, newHandler())
 		if ctx.Err() != nil {
@@ -60,15 +61,16 @@ func (d *Driver) watch(
 		}
 		onDisconnect(err)
 		if gotSnapshot {
-			backoff = minBackoff
+			failures = 0
 		}
-		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
-			d.log.Warn("agent watch ended, reconnecting", "err", err, "pause", backoff)
+		failures++
+		delay := backoff.Delay(failures, minBackoff, maxBackoff)
+		if delay < maxBackoff { // stop logging once the backoff is at its maximum
+			d.log.Warn("agent watch ended, reconnecting", "err", err, "pause", delay)
 		}
-		if !notify.Sleep(ctx, backoff+rand.N(backoff/4)) {
+		if !notify.Sleep(ctx, delay+rand.N(delay/4)) {
 			return ctx.Err()
 		}
-		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
