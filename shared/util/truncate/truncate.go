@@ -1,7 +1,10 @@
 // Package truncate shortens text for display, without splitting a character.
 package truncate
 
-import "unicode/utf8"
+import (
+	"strings"
+	"unicode/utf8"
+)
 
 const ellipsis = "…"
 
@@ -10,11 +13,7 @@ func Bytes(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}
-	end := limit
-	for end > 0 && end > limit-utf8.UTFMax+1 && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + ellipsis
+	return Prefix(s, limit) + ellipsis
 }
 
 // Runes returns s if it has at most limit characters. Otherwise it returns that many, followed by an ellipsis.
@@ -27,3 +26,26 @@ func Runes(s string, limit int) string {
 	}
 	return s
 }
+
+// Width is like Runes, but the ellipsis counts towards the limit, which must be positive.
+func Width(s string, limit int) string {
+	if utf8.RuneCountInString(s) <= limit {
+		return s
+	}
+	return Runes(s, limit-1)
+}
+
+// Prefix returns the characters of s that fit into limit bytes, without an ellipsis. Invalid UTF-8 stays invalid.
+func Prefix[T string | []byte](s T, limit int) T {
+	if len(s) <= limit {
+		return s
+	}
+	end := limit
+	for end > 0 && end > limit-utf8.UTFMax+1 && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end]
+}
+
+// ValidPrefix is like Prefix, but also drops invalid UTF-8, which a protobuf string must not contain.
+func ValidPrefix(s string, limit int) string { return strings.ToValidUTF8(Prefix(s, limit), "") }
