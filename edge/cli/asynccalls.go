@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // uuidPattern matches the ID of an async call or a job run. No function name matches it, so it tells whether
@@ -134,11 +135,7 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 // summarizeResponse shortens the text of a response to fit a table cell.
 func summarizeResponse(text string) string {
 	const maxRunes = 60
-	line := []rune(strings.Join(strings.Fields(text), " "))
-	if len(line) > maxRunes {
-		return string(line[:maxRunes]) + "…"
-	}
-	return string(line)
+	return truncate.Runes(strings.Join(strings.Fields(text), " "), maxRunes)
 }
 
 func addLimitFlag(c *cobra.Command) *int {

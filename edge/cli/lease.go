@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 const (
@@ -121,7 +122,7 @@ func describeHolder(value string) string {
 	if strings.Contains(value, " pid ") {
 		value = value[:strings.LastIndexByte(value, ' ')]
 	}
-	return printable.Escape(value[:min(len(value), maxLength)])
+	return printable.Escape(truncate.Prefix(value, maxLength))
 }
 
 // awaitChange long-polls for at most timeout until the lock's ETag differs from etag. It reports whether the

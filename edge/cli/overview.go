@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -167,7 +168,7 @@ func (o *overview) functionRows() [][]string {
 		reason = prefixWithFailedStart(reason, f.State, f.LastFailedStart)
 		reason = prefixWithProblem(reason, f.Name, f.IssueText, f.Warning)
 		if f.needsExplanation() {
-			reason = truncate(reason, maxProblemWidth)
+			reason = truncate.Width(reason, maxProblemWidth)
 		}
 		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
 		row := []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, cmp.Or(o.functionURL(f), "-")}

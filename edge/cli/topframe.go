@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // topFrame holds everything that `slimfaas top` shows at one moment.
@@ -38,7 +39,7 @@ func (frame topFrame) render(width, height int) []styledLine {
 		lines = append(lines, styledLine{footer, faint})
 	}
 	for i := range lines {
-		lines[i].text = truncate(lines[i].text, width)
+		lines[i].text = truncate.Width(lines[i].text, width)
 	}
 	return lines[:min(len(lines), height)]
 }
@@ -103,7 +104,7 @@ func (frame topFrame) renderTable(visibleFunctions []statusview.FunctionRow, wid
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), f.Reason)
 		reason = prefixWithFailedStart(reason, string(f.State), f.LastFailedStart)
 		rows = append(rows, []string{
-			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(string(f.State), f.Paused),
+			truncate.Width(f.Name, max(width/3, len(rows[0][0]))), displayState(string(f.State), f.Paused),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
 			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlight),
 			formatNumberOrDash(f.PendingRequests + int64(f.QueuedCalls)),
@@ -137,12 +138,4 @@ func wrapWords(text string, width int) (lines []string) {
 		}
 	}
 	return lines
-}
-
-// truncate shortens text to width runes, ending it with an ellipsis if it was too long.
-func truncate(text string, width int) string {
-	if runes := []rune(text); len(runes) > width {
-		return string(runes[:width-1]) + "…"
-	}
-	return text
 }

@@ -114,7 +114,7 @@ func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 		if _, valid := userinput.Bool(text); valid {
 			return ""
 		}
-		return fmt.Sprintf(`%s=%q must be "true" or "false"`, AnnotationFunction, truncate(text))
+		return fmt.Sprintf(`%s=%q must be "true" or "false"`, AnnotationFunction, abbreviate(text))
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if IsSlimFaasKey(key) && foldKey(key) == foldKey(AnnotationFunction) {

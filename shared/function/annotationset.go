@@ -62,7 +62,7 @@ func (a annotationSet) word(key string, defaultValue, safeIndex int, words ...st
 		return i
 	}
 	a.diag.addWarning("%s=%q is treated as %s: expected %s",
-		key, truncate(text), words[safeIndex], strings.Join(words, " or "))
+		key, abbreviate(text), words[safeIndex], strings.Join(words, " or "))
 	return safeIndex
 }
 
@@ -149,7 +149,7 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 			a.warnMisspelledVisibility(item)
 		}
 		if name == "" {
-			a.diag.addWarning("%s: %q has no event name", AnnotationSubscribeEvents, truncate(item))
+			a.diag.addWarning("%s: %q has no event name", AnnotationSubscribeEvents, abbreviate(item))
 			continue
 		}
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
@@ -167,7 +167,7 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	if suggestion := userinput.ClosestMatch(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
 		a.diag.addWarning(
 			"%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
-			AnnotationSubscribeEvents, truncate(subscription), prefix, suggestion, truncate(strings.TrimSpace(rest)))
+			AnnotationSubscribeEvents, abbreviate(subscription), prefix, suggestion, abbreviate(strings.TrimSpace(rest)))
 	}
 }
 
@@ -209,7 +209,7 @@ func (a annotationSet) readOwnHosts() []string {
 		host, ok := ParseOwnHost(item)
 		if !ok {
 			a.diag.addWarning("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
-				AnnotationOwnHosts, truncate(item))
+				AnnotationOwnHosts, abbreviate(item))
 			continue
 		}
 		hosts = append(hosts, host)
@@ -218,7 +218,7 @@ func (a annotationSet) readOwnHosts() []string {
 }
 
 func (a annotationSet) warnIgnoredHost(name, expected string) {
-	a.diag.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, truncate(name), expected)
+	a.diag.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, abbreviate(name), expected)
 }
 
 // readRequireKey reads SlimFaas/RequireKey, which is a boolean or a list of the names to which accepted API
@@ -249,7 +249,7 @@ func (a annotationSet) readNoWakePaths() (paths []string, statuses map[string]in
 	for _, item := range a.stringList(key) {
 		if filter, ok := parseHeaderFilter(item); ok {
 			if filter.Header == "" || strings.ContainsAny(filter.Header, ":/ ") {
-				a.diag.addWarning("%s: %q is ignored: expected header:NAME=VALUE or header:NAME", key, truncate(item))
+				a.diag.addWarning("%s: %q is ignored: expected header:NAME=VALUE or header:NAME", key, abbreviate(item))
 			} else {
 				headers = append(headers, filter)
 			}
@@ -258,7 +258,7 @@ func (a annotationSet) readNoWakePaths() (paths []string, statuses map[string]in
 		kind, item := cutRequestKind(item)
 		item, status := a.cutNoWakeStatus(kind, item)
 		if _, ok := parseHeaderFilter(item); ok {
-			a.diag.addWarning("%s: %q is read as a path; to match the header, remove %q", key, truncate(item), kind)
+			a.diag.addWarning("%s: %q is read as a path; to match the header, remove %q", key, abbreviate(item), kind)
 		}
 		if path := a.pathPrefix(key, item); path != "" || item == "/" {
 			paths = append(paths, kind+path)
@@ -279,7 +279,7 @@ func (a annotationSet) cutNoWakeStatus(kind, item string) (path string, status i
 	path, status = a.cutStatus(AnnotationNoWakePaths, item)
 	if status != 0 && !slices.Contains([]string{"", "GET:", "HEAD:"}, kind) {
 		a.diag.addWarning("%s: %q gets 503, because only GET and HEAD can succeed while the function is asleep",
-			AnnotationNoWakePaths, truncate(kind+item))
+			AnnotationNoWakePaths, abbreviate(kind+item))
 	}
 	return path, status
 }
@@ -289,7 +289,7 @@ func (a annotationSet) cutNoWakeStatus(kind, item string) (path string, status i
 func (a annotationSet) pathPrefix(key, item string) string {
 	path := NormalizePath(item)
 	if path == "" && item != "/" {
-		a.diag.addWarning(`%s: %q has no path; use "/" for every path`, key, truncate(item))
+		a.diag.addWarning(`%s: %q has no path; use "/" for every path`, key, abbreviate(item))
 	}
 	return path
 }
@@ -347,7 +347,7 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 		return item, 0
 	case status < 200 || status > 299:
 		a.diag.addWarning("%s: %q is read as a literal path, because = can only be followed by a status from 200 to 299",
-			key, truncate(item))
+			key, abbreviate(item))
 		return item, 0
 	}
 	return strings.TrimSpace(rest), status

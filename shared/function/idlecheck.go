@@ -146,5 +146,5 @@ func (c *IdleCheck) String() string {
 // DescribeRequest names the check's request without its query, as in "GET /status".
 func (c *IdleCheck) DescribeRequest() string {
 	path, _, _ := strings.Cut(c.Path, "?")
-	return "GET " + truncate(path)
+	return "GET " + abbreviate(path)
 }

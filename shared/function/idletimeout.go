@@ -24,7 +24,7 @@ func (a annotationSet) readIdleTimeout(defaultSeconds int) int {
 		a.diag.addWarning("%s is ignored, because %s takes precedence; remove one of them",
 			AnnotationIdleTimeout, AnnotationTimeoutSecondBeforeSetReplicasMin)
 	case !isValid:
-		a.diag.tolerate("the default applies", Problem{AnnotationIdleTimeout, truncate(text), valid.String()})
+		a.diag.tolerate("the default applies", Problem{AnnotationIdleTimeout, abbreviate(text), valid.String()})
 	default:
 		return short
 	}

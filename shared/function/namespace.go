@@ -54,7 +54,7 @@ func ParseNamespace(annotations map[string]string) Namespace {
 				advice = "did you mean " + nearest + "?"
 			}
 		}
-		diag.addWarning("%s is ignored on a Namespace; %s", truncate(key), advice)
+		diag.addWarning("%s is ignored on a Namespace; %s", abbreviate(key), advice)
 	}
 	n.Problems = diag.allProblems()
 	n.Warnings = diag.warnings

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // maxProblems limits the problems, and separately the warnings, that are listed for one function. Further
@@ -78,7 +79,11 @@ func (d *diagnostics) addProblem(key, value, expectedFormat string, args ...any)
 		d.omittedProblems++
 		return
 	}
-	d.problems = append(d.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(expectedFormat, args...)})
+	d.problems = append(d.problems, Problem{
+		Key:   key,
+		Value: abbreviate(value),
+		Want:  fmt.Sprintf(expectedFormat, args...),
+	})
 }
 
 func (d *diagnostics) addWarning(format string, args ...any) {
@@ -99,16 +104,6 @@ func (d *diagnostics) allProblems() Problems {
 	return d.problems
 }
 
-// truncate limits a value to 80 runes. That keeps log lines readable, and keeps small the function records in
+// abbreviate limits a value to 80 runes. That keeps log lines readable, and keeps small the function records in
 // which problems are sent to the edges.
-func truncate(value string) string {
-	const limit = 80
-	runeCount := 0
-	for i := range value {
-		runeCount++
-		if runeCount > limit {
-			return value[:i] + "…"
-		}
-	}
-	return value
-}
+func abbreviate(value string) string { return truncate.Runes(value, 80) }

@@ -56,7 +56,7 @@ func (a annotationSet) adviseOnNoWakePaths(spec *Specification) {
 			continue
 		}
 		a.diag.addAdvice("%s: /%s is a prefix that also matches /%[2]s-other; to match whole segments, add the status "+
-			"for a sleeping function, =503 or =200", AnnotationNoWakePaths, truncate(prefix))
+			"for a sleeping function, =503 or =200", AnnotationNoWakePaths, abbreviate(prefix))
 	}
 }
 

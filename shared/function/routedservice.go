@@ -45,7 +45,7 @@ func DirectAccessRefusal(annotations map[string]string) string {
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if IsNearMiss(key) {
-			return fmt.Sprintf("has the misspelled annotation %q", truncate(key))
+			return fmt.Sprintf("has the misspelled annotation %q", abbreviate(key))
 		}
 	}
 	for _, access := range accessKeys {

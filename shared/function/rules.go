@@ -59,10 +59,10 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 			allRulesUnderstood = false
 			effect = "every path without a valid rule is made Private, as is every subscription"
 		case len(prefixes) > 0:
-			effect = "made Private: " + truncate(strings.Join(prefixes, " "))
+			effect = "made Private: " + abbreviate(strings.Join(prefixes, " "))
 		}
 		a.diag.addWarning("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
-			key, truncate(r.rawItem), r.problem, effect)
+			key, abbreviate(r.rawItem), r.problem, effect)
 	}
 	return rules, allRulesUnderstood
 }

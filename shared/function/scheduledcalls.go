@@ -131,7 +131,7 @@ func newScheduleEntry(path string, value any) section {
 		if suggestion := userinput.ClosestMatch(name, scheduledCallFields); suggestion != "" {
 			expected = "the name " + suggestion
 		}
-		entry.diag.addProblem(path+"."+truncate(name), "…", "%s", expected)
+		entry.diag.addProblem(path+"."+abbreviate(name), "…", "%s", expected)
 	}
 	return entry
 }

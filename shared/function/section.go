@@ -89,9 +89,9 @@ func (s section) warnUnknownFields() {
 			continue
 		}
 		if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
-			s.diag.addWarning("unknown field %s.%s is ignored; did you mean %s?", s.path, truncate(name), suggestion)
+			s.diag.addWarning("unknown field %s.%s is ignored; did you mean %s?", s.path, abbreviate(name), suggestion)
 		} else {
-			s.diag.addWarning("unknown field %s.%s is ignored", s.path, truncate(name))
+			s.diag.addWarning("unknown field %s.%s is ignored", s.path, abbreviate(name))
 		}
 	}
 }

@@ -224,16 +224,16 @@ func (a annotationSet) warnAboutRestrictingKeys() (ignoredKeys []string) {
 		case "":
 			ignoredKeys = append(ignoredKeys, key)
 		case AnnotationDefaultTrust:
-			a.diag.addWarning(format, truncate(key), lost, "untrusted")
+			a.diag.addWarning(format, abbreviate(key), lost, "untrusted")
 		default:
-			a.diag.addWarning(format, truncate(key), lost, "closed to external callers")
+			a.diag.addWarning(format, abbreviate(key), lost, "closed to external callers")
 		}
 	}
 	return ignoredKeys
 }
 
 func (d *diagnostics) warnAboutIgnoredKey(key string) {
-	shown := truncate(key)
+	shown := abbreviate(key)
 	if strings.ContainsFunc(key, unicode.IsSpace) {
 		shown = `"` + shown + `"`
 	}

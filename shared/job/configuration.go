@@ -228,7 +228,7 @@ func ParseConfigurations(text string) (Configurations, []error) {
 		name := strings.ToLower(rawName)
 		configuration, ok := configurations[name]
 		if !ok {
-			errs = append(errs, fmt.Errorf("schedules of %q: no job with this name is configured", truncate(rawName)))
+			errs = append(errs, fmt.Errorf("schedules of %q: no job with this name is configured", abbreviate(rawName)))
 			continue
 		}
 		configuration.Schedules = append(configuration.Schedules, document.Schedules[rawName]...)

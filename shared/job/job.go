@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // Limits on configurations and requests.
@@ -48,7 +49,7 @@ var namePattern = lazyregexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
 func ParseName(text string) (string, error) {
 	name := strings.ToLower(text)
 	if !namePattern.MatchString(name) {
-		return "", fmt.Errorf("job name %q: expected 3 to 30 of a-z, 0-9, _ and -", truncate(text))
+		return "", fmt.Errorf("job name %q: expected 3 to 30 of a-z, 0-9, _ and -", abbreviate(text))
 	}
 	return name, nil
 }
@@ -81,14 +82,8 @@ func (e *FieldError) Error() string {
 // invalidField returns a *FieldError. expectedFormat and args describe a valid value, in the manner of
 // fmt.Sprintf.
 func invalidField(field, value, expectedFormat string, args ...any) error {
-	return &FieldError{Field: field, Value: truncate(value), Want: fmt.Sprintf(expectedFormat, args...)}
+	return &FieldError{Field: field, Value: abbreviate(value), Want: fmt.Sprintf(expectedFormat, args...)}
 }
 
-// truncate limits a value to 80 runes, to keep responses and logs readable.
-func truncate(value string) string {
-	const limit = 80
-	if runes := []rune(value); len(runes) > limit {
-		return string(runes[:limit]) + "…"
-	}
-	return value
-}
+// abbreviate limits a value to 80 runes, to keep responses and logs readable.
+func abbreviate(value string) string { return truncate.Runes(value, 80) }

@@ -18,7 +18,7 @@ var (
 func CheckCronJobName(name string) error {
 	if !cronJobNamePattern.MatchString(name) {
 		return fmt.Errorf("the CronJob %q never runs as a job: give it a name of up to 52 lowercase letters, digits and "+
-			"inner hyphens, without a dot", truncate(name))
+			"inner hyphens, without a dot", abbreviate(name))
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func CheckSetting(text string) (problems, warnings []string) {
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&document); err != nil {
 		name := strings.Trim(strings.TrimPrefix(err.Error(), "json: unknown field "), `"`)
-		warnings = append(warnings, "the unknown field "+printable.Escape(truncate(name))+" is ignored")
+		warnings = append(warnings, "the unknown field "+printable.Escape(abbreviate(name))+" is ignored")
 	}
 	return problems, warnings
 }

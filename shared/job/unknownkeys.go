@@ -44,7 +44,7 @@ func Warnings(annotations map[string]string) []string {
 // unknownKeyWarning returns a warning that name is ignored, and suggests the closest of the known names.
 // keyDescription says what name was expected to be, as in "annotation of a job".
 func unknownKeyWarning(name, keyDescription string, known []string) string {
-	text := fmt.Sprintf("%s is not a known %s and is ignored", printable.Escape(truncate(name)), keyDescription)
+	text := fmt.Sprintf("%s is not a known %s and is ignored", printable.Escape(abbreviate(name)), keyDescription)
 	if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
 		text += "; did you mean " + suggestion + "?"
 	}
@@ -64,7 +64,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 			continue
 		}
 		if suggestion := userinput.ClosestMatch(name, known); suggestion != "" {
-			return fmt.Errorf("%s: unknown field; did you mean %s?", printable.Escape(truncate(name)), suggestion)
+			return fmt.Errorf("%s: unknown field; did you mean %s?", printable.Escape(abbreviate(name)), suggestion)
 		}
 	}
 	return nil
@@ -88,7 +88,7 @@ func checkScheduleFields(body []byte) error {
 	if !isUnknown {
 		return err
 	}
-	return fmt.Errorf("%s: unknown field; a schedule has %s", printable.Escape(truncate(strings.Trim(name, `"`))),
+	return fmt.Errorf("%s: unknown field; a schedule has %s", printable.Escape(abbreviate(strings.Trim(name, `"`))),
 		strings.Join(structFieldNames(reflect.TypeFor[Schedule]()), ", "))
 }
 

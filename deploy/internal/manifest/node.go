@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -75,7 +76,7 @@ func (n *node) displayValue() string {
 		return "*** (from a variable)"
 	}
 	if len(n.text) > 80 {
-		return fmt.Sprintf("%q…", n.text[:80])
+		return fmt.Sprintf("%q…", truncate.Prefix(n.text, 80))
 	}
 	return fmt.Sprintf("%q", n.text)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // ContentType is the media type of gRPC. A suffix such as "+proto" may follow it.
@@ -71,7 +72,7 @@ func SetStatus(header http.Header, prefix string, p problem.Problem) {
 	if detail := p.Text(); detail != "" {
 		text += ": " + detail
 	}
-	text = strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "")
+	text = truncate.ValidPrefix(text, maxMessageBytes)
 	if header[prefix+"Grpc-Status"] == nil {
 		header[prefix+"Grpc-Status"] = []string{strconv.Itoa(codeFor(p.Status))}
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // joinNames formats a non-empty list as "a, b and c", and abbreviates long lists.
@@ -42,7 +44,7 @@ func formatDetail(prefix, detail string) string {
 	case detail == "":
 		return ""
 	case len(detail) > maxBytes:
-		return prefix + strings.ToValidUTF8(detail[:maxBytes], "") + " …"
+		return prefix + truncate.ValidPrefix(detail, maxBytes) + " …"
 	case strings.HasSuffix(detail, "?"):
 		return prefix + detail
 	}

@@ -5,13 +5,13 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/synccall"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -141,7 +141,7 @@ func (m *Manager) Report() *wire.Listeners {
 func newPortError(port int, reason string, age time.Duration) *wire.PortError {
 	return &wire.PortError{
 		Port:   uint32(port),
-		Reason: strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),
+		Reason: truncate.ValidPrefix(reason, maxReasonBytes),
 		AgeMs:  uint64(max(0, age.Milliseconds())),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -136,7 +137,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		p.Detail = "The function ran, but its response is not valid HTTP and cannot be forwarded."
 		if x.Caller != nil && x.Caller.May(access.SeeFailures) {
 			text := printable.String(err.Error())
-			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")
+			p.Detail += " " + truncate.ValidPrefix(text, maxReasonBytes)
 		}
 	default:
 		replicaFailed = true

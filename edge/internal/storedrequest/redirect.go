@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -61,10 +62,7 @@ func (r redirect) String() string {
 	default:
 		text = r.Scheme + "://" + r.Host + text
 	}
-	if len(text) > maxDisplayedLocationBytes {
-		text = text[:maxDisplayedLocationBytes] + "…"
-	}
-	return strings.ToValidUTF8(text, "?")
+	return strings.ToValidUTF8(truncate.Bytes(text, maxDisplayedLocationBytes), "?")
 }
 
 // redirectAsksForResend reports whether a redirect asks for the same request at another location. 303, and in practice

@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -225,9 +226,8 @@ func DescribeError(err error, timeout time.Duration, configSection string) strin
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
 		err = urlErr.Err
 	}
-	text := err.Error()
-	// Truncation can split a rune, and protobuf strings must be valid UTF-8.
-	return strings.ToValidUTF8(text[:min(len(text), 300)], "?")
+	// Protobuf strings must be valid UTF-8.
+	return strings.ToValidUTF8(truncate.Prefix(err.Error(), 300), "?")
 }
 
 // IsDialError reports whether err means that no connection to the replica was established.

@@ -12,6 +12,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 const (
@@ -99,7 +100,7 @@ func (w *writer) close(code int, reason string) {
 	defer w.mu.Unlock()
 	w.closed = true
 	if code != 0 {
-		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxCloseReasonBytes)])
+		frame := websocket.FormatCloseMessage(code, truncate.Prefix(reason, maxCloseReasonBytes))
 		w.queue = append(w.queue, outgoingMessage{messageType: websocket.CloseMessage, payload: frame})
 		w.startGoroutineLocked()
 	}

@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -23,13 +24,7 @@ func (r *request) preview(m stream.Message, stored *wire.StoredRequest) string {
 	if m.Body != nil {
 		body, _ = r.Node.BodyPart(m.Body.Seq, 0) // a message that has just expired gets no preview
 	}
-	if len(body) > maxPreviewBytes {
-		end := maxPreviewBytes
-		for end > 0 && !utf8.RuneStart(body[end]) {
-			end--
-		}
-		body = body[:end]
-	}
+	body = truncate.Prefix(body, maxPreviewBytes)
 	if !utf8.Valid(body) || bytes.IndexByte(body, 0) >= 0 {
 		return ""
 	}

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -80,7 +80,7 @@ func describeRetry(run Run, observed orchestrator.Run, whyNotStarted string, now
 }
 
 func truncateReason(reason string) string {
-	return strings.ToValidUTF8(reason[:min(len(reason), maxWaitReasonBytes)], "")
+	return truncate.ValidPrefix(reason, maxWaitReasonBytes)
 }
 
 // maxPassGap is the longest time between two passes for which a wait is assumed to have lasted. It allows for an

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -38,7 +39,7 @@ func isEngine(component orchestrator.Component) bool {
 }
 
 func truncateFailure(reason string) string {
-	return strings.ToValidUTF8(reason[:min(len(reason), maxFailureBytes)], "")
+	return truncate.ValidPrefix(reason, maxFailureBytes)
 }
 
 // PlatformFailure says why nothing has been able to start or stop for longer than a restart takes, or returns "".

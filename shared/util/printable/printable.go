@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // Writer forwards text to W without escape sequences and control characters, except for line feeds and tabs.
@@ -68,7 +70,7 @@ func escapeRune(r rune) string { return strings.Trim(strconv.QuoteRuneToASCII(r)
 func LastLine(text string, maxBytes int) string {
 	text = strings.TrimSpace(String(text))
 	line := strings.TrimSpace(text[strings.LastIndexByte(text, '\n')+1:])
-	return strings.ToValidUTF8(line[:min(len(line), maxBytes)], "") // drop a rune that was cut in half
+	return truncate.ValidPrefix(line, maxBytes)
 }
 
 // Write implements io.Writer.

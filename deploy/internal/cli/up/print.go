@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
@@ -69,8 +70,5 @@ func formatCommand(argv []string) string {
 
 // abbreviateCommand shortens a line from manifest.FormatCommand to at most 80 characters.
 func abbreviateCommand(command string) string {
-	if runes := []rune(command); len(runes) > 80 {
-		return string(runes[:79]) + "…"
-	}
-	return command
+	return truncate.Width(command, 80)
 }

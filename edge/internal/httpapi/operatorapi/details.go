@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -151,13 +152,7 @@ func newMessageJSON(startLine string, headers []*wire.Header, body []byte, omiss
 	}
 	size := len(body)
 	if size > maxDisplayedBodyBytes {
-		body = body[:maxDisplayedBodyBytes]
-		if last, n := utf8.DecodeLastRune(body); last == utf8.RuneError && n == 1 { // truncated in mid-character
-			for len(body) > 1 && !utf8.RuneStart(body[len(body)-1]) {
-				body = body[:len(body)-1]
-			}
-			body = body[:len(body)-1]
-		}
+		body = truncate.Prefix(body, maxDisplayedBodyBytes)
 		m.OmissionReason = fmt.Sprintf("truncated; the full body is %d bytes", size)
 	}
 	if !utf8.Valid(body) {

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 const (
@@ -57,7 +59,9 @@ func (l *Log) Write(e Entry) {
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status),
+		slog.String("method", truncate.Bytes(e.Method, maxFieldBytes)),
+		slog.String("path", truncate.Bytes(e.Path, maxFieldBytes)),
+		slog.Int("status", e.Status),
 		slog.Int64("bytes", e.BodyBytes),
 		slog.Float64("ms", float64(now.Sub(e.Start).Microseconds())/1000), slog.String("caller", e.ClientAddr),
 	}
@@ -65,7 +69,7 @@ func (l *Log) Write(e Entry) {
 		attrs = append(attrs, slog.String("fn", e.Function))
 	}
 	if e.UserAgent != "" {
-		attrs = append(attrs, slog.String("agent", truncate(e.UserAgent)))
+		attrs = append(attrs, slog.String("agent", truncate.Bytes(e.UserAgent, maxFieldBytes)))
 	}
 	if e.TraceID != "" {
 		attrs = append(attrs, slog.String("trace", e.TraceID))
@@ -92,13 +96,6 @@ func (l *Log) reserveLine(now time.Time) (droppedLines int, ok bool) {
 	}
 	l.linesThisSecond++
 	return droppedLines, true
-}
-
-func truncate(s string) string {
-	if len(s) > maxFieldBytes {
-		return s[:maxFieldBytes] + "…"
-	}
-	return s
 }
 
 // TraceID returns the trace ID in a W3C traceparent header (version 00 or compatible), or "" if it is

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -44,13 +45,13 @@ func (l *AttemptLog) Add(a *wire.Attempt) {
 		return
 	}
 	a.Edge = l.EdgeName
-	a.Event = truncate(a.GetEvent())
-	a.Error = truncate(a.GetError())
-	a.Method = truncate(a.GetMethod())
+	a.Event = abbreviate(a.GetEvent())
+	a.Error = abbreviate(a.GetError())
+	a.Method = abbreviate(a.GetMethod())
 	if path, _, hasQuery := strings.Cut(a.GetPath(), "?"); hasQuery { // a job's callback keeps its query in the path
 		a.Path = strings.Clone(path)
 	}
-	a.Path = truncate(a.GetPath())
+	a.Path = abbreviate(a.GetPath())
 	ringIndex := 0
 	if a.GetEvent() != "" {
 		ringIndex = 1
@@ -120,10 +121,10 @@ func matchesQuery(query *wire.AttemptsAsk, a *wire.Attempt) bool {
 	return a.GetFunction() == query.GetFunction()
 }
 
-// truncate shortens text to maxTextBytes. It copies the result so that the long original can be freed.
-func truncate(text string) string {
+// abbreviate shortens text to maxTextBytes. A shortened result is a copy, so that the long original can be freed.
+func abbreviate(text string) string {
 	if len(text) <= maxTextBytes {
 		return text
 	}
-	return strings.ToValidUTF8(strings.Clone(text[:maxTextBytes]), "") + "…"
+	return strings.ToValidUTF8(truncate.Bytes(text, maxTextBytes), "")
 }

@@ -12,7 +12,7 @@ func (l *AttemptLog) AddNamespaceSkip(function, event string, nowUnixMs int64) {
 	if l == nil {
 		return
 	}
-	key := subscription{function, truncate(event)}
+	key := subscription{function, abbreviate(event)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.namespaceSkips == nil {

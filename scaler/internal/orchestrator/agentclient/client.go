@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -167,7 +168,7 @@ func errorMessage(message string, rawBody []byte) string {
 		return message
 	}
 	const maxShownBytes = 200
-	return string(rawBody[:min(len(rawBody), maxShownBytes)])
+	return string(truncate.Prefix(rawBody, maxShownBytes))
 }
 
 var errForeignRevision = errors.New("revision was not issued by this orchestrator")
