@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/slimfaas/slimfaas/shared/util/spelling"
 	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
@@ -254,7 +255,7 @@ func joinKeyPath(parentPath, name string) string {
 func suggestNearest(name string, known []string) string {
 	best, bestDistance := "", 3
 	for _, k := range known {
-		if d := editDistance(strings.ToLower(name), strings.ToLower(k)); d < bestDistance {
+		if d := spelling.Distance(strings.ToLower(name), strings.ToLower(k), bestDistance); d < bestDistance {
 			best = k
 			bestDistance = d
 		}
@@ -263,27 +264,6 @@ func suggestNearest(name string, known []string) string {
 		return ""
 	}
 	return fmt.Sprintf(" (did you mean %s?)", best)
-}
-
-// editDistance returns the Levenshtein distance of a and b.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := 1
-			if a[i] == b[j] {
-				cost = 0
-			}
-			next := min(row[j]+1, row[j+1]+1, diagonal+cost)
-			diagonal, row[j+1] = row[j+1], next
-		}
-	}
-	return row[len(b)]
 }
 
 // merge applies overlay, the tree of a later manifest file, to base, that of the earlier ones. Mappings are
