@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/util/unixsocket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

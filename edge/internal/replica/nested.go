@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
-	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -28,10 +28,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
-	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/edge/internal/sockowner"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
