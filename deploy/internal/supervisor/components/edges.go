@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -188,6 +188,6 @@ func (e *Edges) ReloadProjects(ctx context.Context) (portErrors map[int]string, 
 
 // HoldsPort reports whether an edge of this stack listens on port.
 func (e *Edges) HoldsPort(port int) bool {
-	sockets, _ := ports.ListListeners() // after an error, no port is known to be held
+	sockets, _ := sockowner.ListListeners() // after an error, no port is known to be held
 	return e.listeners.holdsPort(port, sockets)
 }

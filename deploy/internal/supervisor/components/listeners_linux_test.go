@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 func TestEdgeListenersAreReadOnceAndExcludeOtherPrograms(t *testing.T) {
@@ -19,7 +19,7 @@ func TestEdgeListenersAreReadOnceAndExcludeOtherPrograms(t *testing.T) {
 	}
 	var listeners edgeListeners
 	holds := func(listener net.Listener) bool {
-		sockets, err := ports.ListListeners()
+		sockets, err := sockowner.ListListeners()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-// Package ports chooses the TCP ports of a local stack, and finds out which processes listen on which ports.
+// Package ports chooses the TCP ports of a local stack.
 //
 // SlimFaas' own processes get their ports from a Block, a range of ports reserved for one stack. A port is
 // either fixed, and must then be free, or chosen automatically and kept across restarts in ports.json.

@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // isFree reports whether the port can be bound both on loopback and on all addresses.
@@ -41,11 +43,11 @@ func NeedsPrivileges(port int) bool {
 // LeadsNowhere reports whether a port is not free although no connection to localhost would reach anything there:
 // it only needs privileges, or is in use on another address.
 func LeadsNowhere(port int) bool {
-	sockets, err := ListListeners()
+	sockets, err := sockowner.ListListeners()
 	if err != nil {
 		return NeedsPrivileges(port)
 	}
-	socket, isListening := FindListenerOnPort(port, sockets)
+	socket, isListening := sockowner.FindListenerOnPort(port, sockets)
 	if !isListening {
 		return NeedsPrivileges(port)
 	}

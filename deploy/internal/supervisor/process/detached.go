@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // A process has detached itself if it has left the supervisor's session, and its output is no pipe or socket. That is
@@ -43,10 +43,12 @@ func (s *stopScope) claimListeners(procs map[int]procInfo) {
 	if len(s.ports) == 0 || len(outside) == 0 {
 		return
 	}
-	sockets, _ := ports.ListListeners() // after an error, no process is known to listen
-	sockets = slices.DeleteFunc(sockets, func(socket ports.Socket) bool { return !slices.Contains(s.ports, socket.Port) })
+	sockets, _ := sockowner.ListListeners() // after an error, no process is known to listen
+	sockets = slices.DeleteFunc(sockets, func(socket sockowner.Socket) bool {
+		return !slices.Contains(s.ports, socket.Port)
+	})
 	for _, pid := range outside {
-		if len(sockets) == 0 || len(ports.SocketsHeldBy([]int{pid}, sockets)) == 0 {
+		if len(sockets) == 0 || len(sockowner.SocketsHeldBy([]int{pid}, sockets)) == 0 {
 			continue
 		}
 		for depth := 0; depth < len(procs) && procs[pid].pid != 0; depth++ {
@@ -159,11 +161,11 @@ func (p *Process) mayBeUnmarkedOrphan(info procInfo) bool {
 
 // MayHaveUnmarkedServer reports whether p may have started a server that TreePIDs does not find. One that listens on
 // the port of a running command is that command's, and does not count.
-func (p *Process) MayHaveUnmarkedServer(listeners []ports.Socket) bool {
-	isClaimed := func(listener ports.Socket) bool { return p.manager.isPortOfCommand(listener.Port) }
+func (p *Process) MayHaveUnmarkedServer(listeners []sockowner.Socket) bool {
+	isClaimed := func(listener sockowner.Socket) bool { return p.manager.isPortOfCommand(listener.Port) }
 	for pid := range withDescendants(p.listPossibleDescendants(), p.mayBeUnmarkedOrphan) {
-		held := ports.SocketsHeldBy([]int{pid}, listeners)
-		if !slices.ContainsFunc(held, isClaimed) && (len(held) > 0 || ports.ListensOnUnixSocket([]int{pid})) {
+		held := sockowner.SocketsHeldBy([]int{pid}, listeners)
+		if !slices.ContainsFunc(held, isClaimed) && (len(held) > 0 || sockowner.ListensOnUnixSocket([]int{pid})) {
 			return true
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // otherStackTimeout limits the wait for the supervisor of another stack.
@@ -59,13 +60,13 @@ func (e *takenPortError) Error() string {
 // nextUnusedPort returns the first unprivileged port after the given one on which nothing listens.
 func nextUnusedPort(port int) int {
 	const firstUnprivileged, maxPort = 1024, 65535
-	sockets, _ := ports.ListListeners() // after an error, the result is a guess
+	sockets, _ := sockowner.ListListeners() // after an error, the result is a guess
 	for {
 		port++
 		if port < firstUnprivileged || port > maxPort {
 			port = firstUnprivileged
 		}
-		if !slices.ContainsFunc(sockets, func(socket ports.Socket) bool { return socket.Port == port }) {
+		if !slices.ContainsFunc(sockets, func(socket sockowner.Socket) bool { return socket.Port == port }) {
 			return port
 		}
 	}
@@ -124,12 +125,12 @@ func (t *portTable) checkDeclaredPorts(
 
 // describePortHolder names what has a port. It does not look among the functions of the stack in ownStateDir.
 func describePortHolder(ctx context.Context, port int, ownStateDir string) string {
-	sockets, _ := ports.ListListeners() // after an error, the holder is unknown
-	socket, isListening := ports.FindListenerOnPort(port, sockets)
+	sockets, _ := sockowner.ListListeners() // after an error, the holder is unknown
+	socket, isListening := sockowner.FindListenerOnPort(port, sockets)
 	if !isListening {
 		return "a program that is not listening on it, such as a SlimFaas that is starting"
 	}
-	pid, _ := ports.FindOwner(socket)
+	pid, _ := sockowner.FindOwner(socket)
 	if stateDir, _ := process.ReadMark(pid); stateDir != "" && stateDir != ownStateDir {
 		if holder := findListeningFunction(ctx, stateDir, port); holder != "" {
 			return holder

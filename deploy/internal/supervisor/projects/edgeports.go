@@ -17,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // A function without an HTTP port in SlimFaas/Listen gets an automatic one from this range, which lies below the
@@ -233,11 +234,11 @@ func (t *portTable) awaitEdgePorts(
 func (t *portTable) awaitEdgePort(ctx context.Context, port int) bool {
 	const interval = 5 * time.Millisecond
 	for {
-		sockets, err := ports.ListListenersCached(interval / 2)
+		sockets, err := sockowner.ListListenersCached(interval / 2)
 		if err != nil {
 			return true
 		}
-		if slices.ContainsFunc(sockets, func(socket ports.Socket) bool { return socket.Port == port }) {
+		if slices.ContainsFunc(sockets, func(socket sockowner.Socket) bool { return socket.Port == port }) {
 			return t.edges.HoldsPort(port)
 		}
 		if !notify.Sleep(ctx, interval) {

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // A spared tmux server passes the mark of the command that started it to everything that it runs later.
@@ -43,10 +43,10 @@ func TestOnlyALiveMarkRulesOutAForwarder(t *testing.T) {
 		// The shell finds the real interpreter first, because a sweep would kill the helpers of a shim such as pyenv's.
 		start("sh", "-c", `exec env "$0" "$(python3 -c 'import sys; print(sys.executable)')" -c "$@"`,
 			variable, listen, strconv.Itoa(port))
-		var others []ports.Socket
+		var others []sockowner.Socket
 		testkit.Eventually(t, testkit.Deadline, "the port is open", func() bool {
 			_, others, _ = tracker.scan(0, port, false)
-			_, isOpen := ports.FindListenerOnPort(port, others)
+			_, isOpen := sockowner.FindListenerOnPort(port, others)
 			return isOpen
 		})
 		if _, got := tracker.selectForwarderSocket(port, others, time.Now().Add(forwarderSocketDelay)); got != want {

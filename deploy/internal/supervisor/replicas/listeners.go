@@ -5,16 +5,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // listenerTracker finds the listening sockets of a process and its descendants.
 type listenerTracker struct {
-	listSockets func(maxAge time.Duration) ([]ports.Socket, error) // ports.ListListenersCached, except in tests
+	listSockets func(maxAge time.Duration) ([]sockowner.Socket, error) // sockowner.ListListenersCached, except in tests
 
 	process        *process.Process
-	ownSocketIDs   map[uint64]bool           // sockets (by ports.Socket.ID) that the process or a descendant has open
+	ownSocketIDs   map[uint64]bool           // sockets (by sockowner.Socket.ID) that the process or a descendant has open
 	foreignSockets map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
 }
 
@@ -45,7 +45,7 @@ const maxClosedSockets = 100
 // already listen. The tracker is usable even if it returns an error.
 func newListenerTracker() (*listenerTracker, error) {
 	tracker := &listenerTracker{
-		listSockets:    ports.ListListenersCached,
+		listSockets:    sockowner.ListListenersCached,
 		ownSocketIDs:   map[uint64]bool{},
 		foreignSockets: map[uint64]*foreignSocket{},
 	}
@@ -65,12 +65,12 @@ func newListenerTracker() (*listenerTracker, error) {
 // their sockets are returned in own. That search takes a few milliseconds.
 func (l *listenerTracker) scan(
 	maxAge time.Duration, port int, searchAllProcesses bool,
-) (own, others []ports.Socket, err error) {
+) (own, others []sockowner.Socket, err error) {
 	sockets, err := l.listSockets(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}
-	var unchecked []ports.Socket
+	var unchecked []sockowner.Socket
 	for _, s := range sockets {
 		foreign := l.foreignSockets[s.ID]
 		if !l.ownSocketIDs[s.ID] && (port == 0 || port == s.Port) &&
@@ -80,7 +80,7 @@ func (l *listenerTracker) scan(
 		}
 	}
 	if len(unchecked) > 0 {
-		heldByTree := ports.SocketsHeldBy([]int{l.process.PID}, unchecked)
+		heldByTree := sockowner.SocketsHeldBy([]int{l.process.PID}, unchecked)
 		if len(heldByTree) > 0 {
 			// The wide search is left to the next scan, which is rarely needed. When many replicas start at once, it
 			// would make the others overdue too.
@@ -89,7 +89,7 @@ func (l *listenerTracker) scan(
 		if len(heldByTree) < len(unchecked) {
 			// search the descendants only if needed: usually the root process itself listens
 			pids := l.process.TreePIDs(searchAllProcesses)
-			if held := ports.SocketsHeldBy(pids, unchecked); len(held) > 0 {
+			if held := sockowner.SocketsHeldBy(pids, unchecked); len(held) > 0 {
 				l.process.RecordDescendants(pids) // so that the next supervisor finds the server if this one is killed
 				heldByTree = append(heldByTree, held...)
 			}
@@ -109,7 +109,7 @@ func (l *listenerTracker) scan(
 	}
 	if len(l.foreignSockets) > 2*len(sockets)+maxClosedSockets {
 		maps.DeleteFunc(l.foreignSockets, func(id uint64, _ *foreignSocket) bool {
-			return !slices.ContainsFunc(sockets, func(s ports.Socket) bool { return s.ID == id })
+			return !slices.ContainsFunc(sockets, func(s sockowner.Socket) bool { return s.ID == id })
 		})
 	}
 	for _, s := range sockets {
@@ -128,18 +128,20 @@ func (l *listenerTracker) scan(
 //
 // Such a socket appears with `docker run -p {port}:80`, where the Docker engine listens. A program's own
 // socket also looks foreign if the program does not let others inspect its open files.
-func (l *listenerTracker) selectForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
+func (l *listenerTracker) selectForwarderSocket(
+	port int, others []sockowner.Socket, now time.Time,
+) (sockowner.Socket, bool) {
 	for _, s := range others {
 		foreign := l.foreignSockets[s.ID]
 		if s.Port != port || foreign == nil || foreign.forwarderCandidateSince.IsZero() ||
 			now.Sub(foreign.forwarderCandidateSince) < forwarderSocketDelay {
 			continue
 		}
-		if pid, _ := ports.FindOwner(s); pid != 0 && l.process.SeesLiveMark(pid) {
+		if pid, _ := sockowner.FindOwner(s); pid != 0 && l.process.SeesLiveMark(pid) {
 			foreign.forwarderCandidateSince = time.Time{} // another supervised process owns it, so it is no forwarder
 			continue
 		}
 		return s, true
 	}
-	return ports.Socket{}, false
+	return sockowner.Socket{}, false
 }

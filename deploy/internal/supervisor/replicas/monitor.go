@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -51,12 +51,12 @@ type monitor struct {
 	portSelector portSelector
 	processDone  <-chan struct{}
 
-	publishedAsStarting bool           // the replica was published as starting, before it had an address
-	nextFullScanAt      time.Time      // until then, only the expected ports are checked
-	foreignSockets      []ports.Socket // sockets of other processes
+	publishedAsStarting bool               // the replica was published as starting, before it had an address
+	nextFullScanAt      time.Time          // until then, only the expected ports are checked
+	foreignSockets      []sockowner.Socket // sockets of other processes
 	// candidateSocket is being probed because it may be the function's HTTP port. It is zero if there is
 	// none.
-	candidateSocket    ports.Socket
+	candidateSocket    sockowner.Socket
 	conflict           portConflict // set when run returns portConflicted
 	suspectedConflict  portConflict // a port conflict that the still running process has mentioned in its output
 	diagnosedAt        time.Time    // when noPortDiagnosis was last computed
@@ -176,7 +176,7 @@ func (m *monitor) isReadyWithoutProbe(now time.Time) bool {
 // updateAddress returns the address to probe. That becomes the replica's address, unless the socket is only a
 // candidate that a probe must confirm first. It returns errNotListening if there is no address.
 func (m *monitor) updateAddress(now time.Time) (host string, port int, err error) {
-	m.candidateSocket = ports.Socket{}
+	m.candidateSocket = sockowner.Socket{}
 	if m.listeners == nil {
 		return m.host, m.port, nil
 	}
@@ -185,7 +185,7 @@ func (m *monitor) updateAddress(now time.Time) (host string, port int, err error
 		!slices.ContainsFunc([]int{m.portSelector.expectedPort(), m.portSelector.portAtLastStart}, func(
 			port int,
 		) bool {
-			return port != 0 && ports.MayBeListening(port)
+			return port != 0 && sockowner.MayBeListening(port)
 		}) {
 		return "", 0, errNotListening
 	}
@@ -202,7 +202,7 @@ func (m *monitor) updateAddress(now time.Time) (host string, port int, err error
 		return m.host, m.port, nil
 	}
 	if err != nil { // sockets cannot be listed, so assume the expected port
-		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.portSelector.expectedPort()}}, nil
+		ownSockets, otherSockets = []sockowner.Socket{{IP: loopback, Port: m.portSelector.expectedPort()}}, nil
 	}
 	m.foreignSockets = otherSockets
 	m.portSelector.protocolByPort = m.health.protocolByPort
@@ -231,10 +231,10 @@ func (m *monitor) updateAddress(now time.Time) (host string, port int, err error
 
 // findForwarder returns the socket that listens on the expected port on behalf of the process. A process that has
 // served a fixed port itself has none: whoever opens that port after it is another application.
-func (m *monitor) findForwarder(others []ports.Socket, now time.Time) (ports.Socket, bool) {
+func (m *monitor) findForwarder(others []sockowner.Socket, now time.Time) (sockowner.Socket, bool) {
 	hasServedItself := m.health.wasEverReady && m.lastPort != 0 && !m.isForwarded
 	if hasServedItself && m.portSelector.annotationPort != 0 {
-		return ports.Socket{}, false
+		return sockowner.Socket{}, false
 	}
 	return m.listeners.selectForwarderSocket(m.portSelector.expectedPort(), others, now)
 }
@@ -242,15 +242,15 @@ func (m *monitor) findForwarder(others []ports.Socket, now time.Time) (ports.Soc
 // isPortTaken reports whether another program listens on port instead of the process.
 func (m *monitor) isPortTaken(port int) bool {
 	own, others, _ := m.listeners.scan(0, port, true) // after an error, no port is known to be taken
-	_, isOwn := ports.FindListenerOnPort(port, own)
-	_, isForeign := ports.FindListenerOnPort(port, others)
+	_, isOwn := sockowner.FindListenerOnPort(port, own)
+	_, isForeign := sockowner.FindListenerOnPort(port, others)
 	forwarder, _ := m.findForwarder(others, time.Now())
 	return isForeign && !isOwn && forwarder.Port != port
 }
 
 // adoptSocket adopts a socket as the replica's address. It records a conflict instead if an unrelated process
 // listens on the same address.
-func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err error) {
+func (m *monitor) adoptSocket(socket sockowner.Socket) (host string, port int, err error) {
 	host, port = socket.DialHost(), socket.Port
 	m.isForwarded = slices.Contains(m.foreignSockets, socket)
 	if host == m.host && port == m.port {
@@ -298,7 +298,7 @@ func (m *monitor) withdrawAddress() {
 	if !m.addressPublished {
 		return
 	}
-	_, mayBeTaken := ports.FindListenerOnPort(m.lastPort, m.foreignSockets) // or reopened, and not checked yet
+	_, mayBeTaken := sockowner.FindListenerOnPort(m.lastPort, m.foreignSockets) // or reopened, and not checked yet
 	if m.targetPortErr != nil || (mayBeTaken && m.isPortTaken(m.lastPort)) {
 		m.addressPublished = false
 		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) { status.Host, status.Port = "", 0 })
@@ -313,7 +313,7 @@ func (m *monitor) mayBeTooBusy(now time.Time) bool {
 	}
 	check := m.workload.fn.Spec.IdleCheck
 	return (check != nil && m.health.wasEverReady && now.Sub(m.health.notReadySince) < check.MaxDelay) ||
-		ports.HasConnections(m.port)
+		sockowner.HasConnections(m.port)
 }
 
 // fillAddress copies the address and health check into the published state, and marks them as published.
@@ -344,7 +344,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 			m.portSelector.candidateIndex++
 			return earlyStartupProbeInterval, false
 		}
-		m.candidateSocket = ports.Socket{}
+		m.candidateSocket = sockowner.Socket{}
 		if _, _, err := m.adoptSocket(socket); err != nil {
 			return earlyStartupProbeInterval, false
 		}
@@ -500,7 +500,7 @@ func (m *monitor) diagnoseNoPort(now time.Time) string {
 	if err != nil {
 		return m.noPortDiagnosis
 	}
-	if _, ok := ports.FindListenerOnPort(m.portSelector.expectedPort(), ownSockets); ok {
+	if _, ok := sockowner.FindListenerOnPort(m.portSelector.expectedPort(), ownSockets); ok {
 		m.noPortDiagnosis = ""
 		return m.noPortDiagnosis
 	}

@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/probe"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 func TestFailedScanKeepsDetectedAddress(t *testing.T) {
 	t.Parallel()
-	failScan := func(time.Duration) ([]ports.Socket, error) { return nil, errors.New("lsof timed out") }
+	failScan := func(time.Duration) ([]sockowner.Socket, error) { return nil, errors.New("lsof timed out") }
 	m := &monitor{
 		workload:     &workload{},
 		health:       &healthState{},
@@ -29,14 +29,14 @@ func TestFailedScanKeepsDetectedAddress(t *testing.T) {
 
 // newSlowStartMonitor returns a monitor for a process that started five seconds ago, with SlimFaas/Port set to 8080.
 // The process listens on *sockets, whose IDs must be 0.
-func newSlowStartMonitor(t *testing.T, sockets *[]ports.Socket) *monitor {
+func newSlowStartMonitor(t *testing.T, sockets *[]sockowner.Socket) *monitor {
 	t.Helper()
 	fixture := newFixture(t, nil)
 	m := fixture.fleet.newMonitor(fixture.fleet.workloads[fixture.functionName], &replica{},
 		time.Now().Add(-5*time.Second))
 	m.portSelector = portSelector{envPort: 31000, annotationPort: 8080}
 	m.listeners = &listenerTracker{
-		listSockets:  func(time.Duration) ([]ports.Socket, error) { return *sockets, nil },
+		listSockets:  func(time.Duration) ([]sockowner.Socket, error) { return *sockets, nil },
 		process:      &process.Process{},
 		ownSocketIDs: map[uint64]bool{0: true},
 	}
@@ -45,14 +45,14 @@ func newSlowStartMonitor(t *testing.T, sockets *[]ports.Socket) *monitor {
 
 func TestDiagnosisOfPortThatOpensAfterTheScan(t *testing.T) {
 	t.Parallel()
-	for socket, want := range map[ports.Socket]string{
+	for socket, want := range map[sockowner.Socket]string{
 		{IP: loopback, Port: 8080}: "",
 		{IP: loopback, Port: 3000}: "it listens on port 3000, not on port 8080 as set in SlimFaas/Port: " +
 			"correct or remove that annotation",
 		{IP: netip.MustParseAddr("fe80::1"), Port: 8080}: "it listens on port 8080 of fe80::1, " +
 			"which SlimFaas does not connect to: make it listen on 127.0.0.1",
 	} {
-		var sockets []ports.Socket
+		var sockets []sockowner.Socket
 		m := newSlowStartMonitor(t, &sockets)
 		_, _, err := m.updateAddress(time.Now())
 		sockets = append(sockets, socket)
@@ -65,7 +65,7 @@ func TestDiagnosisOfPortThatOpensAfterTheScan(t *testing.T) {
 
 func TestPortProblemIsClearedDuringProtocolDetection(t *testing.T) {
 	t.Parallel()
-	m := newSlowStartMonitor(t, new([]ports.Socket))
+	m := newSlowStartMonitor(t, new([]sockowner.Socket))
 	m.handleResult(time.Now(), errNotListening)
 	if got := m.replica.status.Detail; got != problemNoPort {
 		t.Fatalf("before the port is open: got %q, want %q", got, problemNoPort)

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -83,17 +83,17 @@ func (conflict portConflict) String() string {
 // holds. failedSilently means that the process neither listened nor exited with an error status.
 func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilently bool) portConflict {
 	// A maximum age of 0 forces a fresh list of the machine's listening sockets.
-	sockets, err := ports.ListListenersCached(0)
+	sockets, err := sockowner.ListListenersCached(0)
 	if err != nil {
 		return portConflict{}
 	}
-	busy := func(port int) bool { _, ok := ports.FindListenerOnPort(port, sockets); return ok }
+	busy := func(port int) bool { _, ok := sockowner.FindListenerOnPort(port, sockets); return ok }
 	port := inferConflictingPort(string(output), failedSilently, fn.Command,
 		f.opts.DiscoveryCache.get(fn).HardcodedPort, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
 		port = f.soleHardcodedPort()
 	}
-	if socket, ok := ports.FindListenerOnPort(port, sockets); ok {
+	if socket, ok := sockowner.FindListenerOnPort(port, sockets); ok {
 		return f.conflictWith(fn, socket)
 	}
 	return portConflict{}
@@ -120,11 +120,11 @@ func (f *Fleet) soleHardcodedPort() (port int) {
 }
 
 // conflictWith returns the conflict between a function and the process that holds a socket.
-func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portConflict {
+func (f *Fleet) conflictWith(fn *manifest.Function, socket sockowner.Socket) portConflict {
 	if fn.HasEdgePort(socket.Port) {
 		return portConflict{port: socket.Port, isEdgePort: true}
 	}
-	pid, name := ports.FindOwner(socket)
+	pid, name := sockowner.FindOwner(socket)
 	if pid == 0 {
 		return portConflict{port: socket.Port, holderDescription: "a process of another user"}
 	}
@@ -183,8 +183,8 @@ func (f *Fleet) waitForFreePort(w *workload, r *replica, conflict portConflict) 
 			return true
 		case <-ticker.C:
 		}
-		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil && !conflict.isEdgePort {
-			if _, busy := ports.FindListenerOnPort(conflict.port, sockets); !busy && !f.isReplicaPort(conflict.port) {
+		if sockets, err := sockowner.ListListenersCached(conflictPollInterval / 2); err == nil && !conflict.isEdgePort {
+			if _, busy := sockowner.FindListenerOnPort(conflict.port, sockets); !busy && !f.isReplicaPort(conflict.port) {
 				return false
 			}
 		}
@@ -216,8 +216,8 @@ func (f *Fleet) conflictWithOtherReplica(w *workload) portConflict {
 	if port == 0 {
 		return portConflict{}
 	}
-	if sockets, err := ports.ListListenersCached(0); err == nil {
-		if socket, ok := ports.FindListenerOnPort(port, sockets); ok {
+	if sockets, err := sockowner.ListListenersCached(0); err == nil {
+		if socket, ok := sockowner.FindListenerOnPort(port, sockets); ok {
 			if conflict := f.conflictWith(&w.fn, socket); conflict.heldBySameFunction {
 				return conflict
 			}
@@ -256,12 +256,12 @@ func (f *Fleet) HoldsPort(names []string, port int) bool {
 	if isReplicaPort || len(processes) == 0 {
 		return isReplicaPort
 	}
-	sockets, _ := ports.ListListeners() // after an error, no port is known to be held
-	socket, isListening := ports.FindListenerOnPort(port, sockets)
+	sockets, _ := sockowner.ListListeners() // after an error, no port is known to be held
+	socket, isListening := sockowner.FindListenerOnPort(port, sockets)
 	if !isListening {
 		return false
 	}
 	return slices.ContainsFunc(processes, func(p *process.Process) bool {
-		return len(ports.SocketsHeldBy(p.TreePIDs(true), []ports.Socket{socket})) > 0
+		return len(sockowner.SocketsHeldBy(p.TreePIDs(true), []sockowner.Socket{socket})) > 0
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // portSelector decides which of a process's sockets receives calls. Callers pass in the current time.
@@ -19,7 +19,7 @@ type portSelector struct {
 	protocolByPort map[int]protocolEvidence
 
 	socketsChangedAt time.Time // when lastSockets last changed
-	lastSockets      []ports.Socket
+	lastSockets      []sockowner.Socket
 	candidateIndex   int // which of several ports to probe next; the caller increments it to skip a port
 }
 
@@ -29,7 +29,7 @@ const socketStabilityDelay = 100 * time.Millisecond
 
 // portChoice is the result of selectSocket. The zero value means that there is no suitable socket yet.
 type portChoice struct {
-	socket      ports.Socket
+	socket      sockowner.Socket
 	isConfirmed bool // if false, the socket is only a candidate, which the caller must probe over HTTP
 }
 
@@ -37,13 +37,13 @@ type portChoice struct {
 // port qualifies. Otherwise it prefers the port in $PORT, and then the port of the last start. Other ports
 // are returned as candidates over successive calls: the first that responds to HTTP wins, or the oldest if
 // none does within probingTimeout.
-func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
+func (s *portSelector) selectSocket(now time.Time, ownSockets []sockowner.Socket) portChoice {
 	if s.annotationPort != 0 {
-		socket, ok := ports.FindListenerOnPort(s.annotationPort, ownSockets)
+		socket, ok := sockowner.FindListenerOnPort(s.annotationPort, ownSockets)
 		return portChoice{socket, ok}
 	}
 	for _, port := range []int{s.envPort, s.portAtLastStart} {
-		if socket, ok := ports.FindListenerOnPort(port, ownSockets); ok {
+		if socket, ok := sockowner.FindListenerOnPort(port, ownSockets); ok {
 			return portChoice{socket, true}
 		}
 	}
@@ -71,7 +71,7 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if probingTimedOut {
 		port = openPorts[0]
 	}
-	socket, _ := ports.FindListenerOnPort(port, ownSockets)
+	socket, _ := sockowner.FindListenerOnPort(port, ownSockets)
 	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
 }
 

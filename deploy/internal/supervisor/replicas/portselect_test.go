@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // selectSocket decides which of a process's listening sockets receives calls. envPort is the port passed in
@@ -15,16 +15,16 @@ import (
 func TestSelectSocket(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
-	sockets := func(all ...int) (own []ports.Socket) {
+	sockets := func(all ...int) (own []sockowner.Socket) {
 		for i, port := range all {
-			own = append(own, ports.Socket{ID: uint64(i), IP: netip.IPv6Loopback(), Port: port})
+			own = append(own, sockowner.Socket{ID: uint64(i), IP: netip.IPv6Loopback(), Port: port})
 		}
 		return own
 	}
 	for _, c := range []struct {
 		name          string
 		selector      portSelector
-		ownSockets    []ports.Socket
+		ownSockets    []sockowner.Socket
 		elapsed       time.Duration // since the sockets were first seen
 		wantPort      int
 		wantConfirmed bool

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 const (
@@ -92,18 +92,20 @@ func (m *monitor) servesDirectly(port int) bool {
 		return isDirect
 	}
 	// The argument is the maximum age of a cached result.
-	sockets, err := ports.ListListenersCached(earlyStartupProbeInterval)
+	sockets, err := sockowner.ListListenersCached(earlyStartupProbeInterval)
 	if err != nil {
 		return false
 	}
-	i := slices.IndexFunc(sockets, func(s ports.Socket) bool { return s.Port == port && m.listeners.ownSocketIDs[s.ID] })
+	i := slices.IndexFunc(sockets, func(s sockowner.Socket) bool {
+		return s.Port == port && m.listeners.ownSocketIDs[s.ID]
+	})
 	if i < 0 {
 		return false
 	}
-	isDirect = len(ports.SocketsHeldBy([]int{m.listeners.process.PID}, sockets[i:i+1])) > 0 &&
+	isDirect = len(sockowner.SocketsHeldBy([]int{m.listeners.process.PID}, sockets[i:i+1])) > 0 &&
 		!isForwarder(m.workload.fn.Command[0])
 	if !isDirect {
-		_, name := ports.FindOwner(sockets[i]) // slow (milliseconds), so it is tried last
+		_, name := sockowner.FindOwner(sockets[i]) // slow (milliseconds), so it is tried last
 		isDirect = !isForwarder(name)
 	}
 	if m.servesDirectlyByPort == nil {

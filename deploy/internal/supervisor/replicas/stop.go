@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -52,7 +52,7 @@ func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 			return
 		case <-time.After(drainPollInterval):
 		}
-		if !ports.HasConnections(port) {
+		if !sockowner.HasConnections(port) {
 			return
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // checkTargetPorts returns an error unless every replica port that SlimFaas/Listen or SlimFaas/IdleCheck names leads
 // to the function's own processes when it is dialed at host. All programs on a laptop share one address, so
 // "2222:22/tcp" would otherwise forward to whichever program has port 22, or to a port of SlimFaas itself.
-func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []ports.Socket) error {
+func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []sockowner.Socket) error {
 	checkPort := func(port int, annotation string, entry any) error {
 		if port == 0 {
 			return nil
@@ -20,9 +20,9 @@ func (m *monitor) checkTargetPorts(now time.Time, host string, own, others []por
 		candidates := own
 		forwarder, hasForwarder := m.listeners.selectForwarderSocket(port, others, now)
 		if hasForwarder {
-			candidates = []ports.Socket{forwarder}
+			candidates = []sockowner.Socket{forwarder}
 		}
-		isReachable := func(s ports.Socket) bool {
+		isReachable := func(s sockowner.Socket) bool {
 			return s.Port == port && (s.IP.IsUnspecified() || s.DialHost() == host)
 		}
 		switch {

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 func allocateTestPort(t *testing.T) int {
@@ -75,7 +75,7 @@ func TestFunctionThatTakesItsOwnEdgePortIsStopped(t *testing.T) {
 func TestSocketOpenedJustBeforeTheStartIsNoForwarder(t *testing.T) {
 	t.Parallel()
 	for range 20 {
-		if _, err := ports.ListListenersCached(0); err != nil { // as the poll of another replica does
+		if _, err := sockowner.ListListenersCached(0); err != nil { // as the poll of another replica does
 			t.Fatal(err)
 		}
 		other, err := net.Listen("tcp", "127.0.0.1:0")
@@ -87,12 +87,12 @@ func TestSocketOpenedJustBeforeTheStartIsNoForwarder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sockets, err := ports.ListListeners()
+		sockets, err := sockowner.ListListeners()
 		if err != nil {
 			t.Fatal(err)
 		}
 		port := other.Addr().(*net.TCPAddr).Port
-		if !slices.ContainsFunc(sockets, func(s ports.Socket) bool {
+		if !slices.ContainsFunc(sockets, func(s sockowner.Socket) bool {
 			return s.Port == port && tracker.foreignSockets[s.ID] != nil
 		}) {
 			t.Fatalf("the tracker has not ruled out port %d", port)

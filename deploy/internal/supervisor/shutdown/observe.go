@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // observe describes the functions and processes of a stop. Reading sockets can be slow, so it does that only if the
@@ -31,16 +31,16 @@ func (s *Stopper) observe(
 	if plain, _, _ := p.classifyFunctions(); len(plain) == len(functions) || len(processes) == 0 {
 		return p
 	}
-	listeners, _ := ports.ListListeners() // after an error, the other signs of a backend still count
+	listeners, _ := sockowner.ListListeners() // after an error, the other signs of a backend still count
 	ownPIDs := slices.Concat(s.Fleet.PIDs(manifest.FunctionNames(functions)), s.Fleet.ComponentPIDs())
-	ownListeners := ports.SocketsHeldBy(ownPIDs, listeners)
+	ownListeners := sockowner.SocketsHeldBy(ownPIDs, listeners)
 	for i, f := range functions {
 		pids := s.Fleet.PIDs([]string{f.Name})
-		accepted, opened := ports.UnixConnections(pids)
+		accepted, opened := sockowner.UnixConnections(pids)
 		observed := &p.functions[i]
 		observed.isRunning = len(pids) > 0
 		observed.served = toEndpoints(serverPorts(f), accepted)
-		observed.used = toEndpoints(ports.PeerPorts(pids), opened)
+		observed.used = toEndpoints(sockowner.PeerPorts(pids), opened)
 		observed.direct = toEndpoints(heldPorts(pids, listeners), accepted)
 		observed.backends = toEndpoints(backendPorts(pids, listeners, ownListeners), opened)
 	}
@@ -50,8 +50,8 @@ func (s *Stopper) observe(
 	return p
 }
 
-func heldPorts(pids []int, listeners []ports.Socket) (held []int) {
-	for _, listener := range ports.SocketsHeldBy(pids, listeners) {
+func heldPorts(pids []int, listeners []sockowner.Socket) (held []int) {
+	for _, listener := range sockowner.SocketsHeldBy(pids, listeners) {
 		held = append(held, listener.Port)
 	}
 	return held
@@ -83,9 +83,9 @@ func serverPorts(f manifest.Function) (all []int) {
 
 // backendPorts returns the ports of the listeners to which a function is connected, except ownListeners.
 // It follows the connections of those listeners too, because findBackends sees no pooler outside the stack.
-func backendPorts(serverPIDs []int, listeners, ownListeners []ports.Socket) (backendPorts []int) {
+func backendPorts(serverPIDs []int, listeners, ownListeners []sockowner.Socket) (backendPorts []int) {
 	for pids := serverPIDs; len(pids) > 0; {
-		peerPorts := slices.DeleteFunc(ports.PeerPorts(pids), func(port int) bool {
+		peerPorts := slices.DeleteFunc(sockowner.PeerPorts(pids), func(port int) bool {
 			return slices.Contains(backendPorts, port)
 		})
 		pids = nil
@@ -94,7 +94,7 @@ func backendPorts(serverPIDs []int, listeners, ownListeners []ports.Socket) (bac
 				continue
 			}
 			backendPorts = append(backendPorts, listener.Port)
-			if pid, _ := ports.FindOwner(listener); pid != 0 {
+			if pid, _ := sockowner.FindOwner(listener); pid != 0 {
 				pids = append(pids, pid)
 			}
 		}
@@ -102,7 +102,7 @@ func backendPorts(serverPIDs []int, listeners, ownListeners []ports.Socket) (bac
 	return backendPorts
 }
 
-func readSockets(h *helpers.Helper, listeners []ports.Socket) programSockets {
+func readSockets(h *helpers.Helper, listeners []sockowner.Socket) programSockets {
 	p := h.Running()
 	if p == nil {
 		return programSockets{}
@@ -112,11 +112,11 @@ func readSockets(h *helpers.Helper, listeners []ports.Socket) programSockets {
 	if h.Port != 0 { // another program may listen on it for the process
 		listenPorts = append(listenPorts, h.Port)
 	}
-	accepted, opened := ports.UnixConnections(pids)
+	accepted, opened := sockowner.UnixConnections(pids)
 	return programSockets{
 		served:             toEndpoints(listenPorts, accepted),
-		used:               toEndpoints(ports.PeerPorts(pids), opened),
-		mayListenElsewhere: ports.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
+		used:               toEndpoints(sockowner.PeerPorts(pids), opened),
+		mayListenElsewhere: sockowner.ListensOnUnixSocket(pids) || p.RunsContainer() || p.MayHaveUnmarkedServer(listeners),
 	}
 }
 

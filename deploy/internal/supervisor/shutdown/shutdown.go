@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/helpers"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
-	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // Stopper stops the programs of a stack.
@@ -139,7 +139,9 @@ func (s *Stopper) waitWhile(deadline time.Time, condition func() bool) {
 	}
 }
 
-func hasConnections(tcpPorts []int) bool { return slices.ContainsFunc(tcpPorts, ports.HasConnections) }
+func hasConnections(tcpPorts []int) bool {
+	return slices.ContainsFunc(tcpPorts, sockowner.HasConnections)
+}
 
 // addOnce adds a task to wg, and returns a function that ends it and may be called repeatedly.
 func addOnce(wg *sync.WaitGroup) (done func()) {

@@ -1,4 +1,4 @@
-package ports
+package sockowner
 
 import (
 	"encoding/binary"

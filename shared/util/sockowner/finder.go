@@ -1,8 +1,3 @@
-// Package sockowner finds the process group that has opened a loopback connection. On a laptop, nothing else tells the
-// calls of a function from those of any other program.
-//
-// A connection is identified by both of its ends. Linux gives one source port to several connections if their
-// destinations differ, so the client's end alone could be that of another process.
 package sockowner
 
 import (
@@ -26,6 +21,9 @@ const (
 )
 
 // Conn is a TCP connection, as its client sees it.
+//
+// A connection is identified by both of its ends. Linux gives one source port to several connections if their
+// destinations differ, so the client's end alone could be that of another process.
 type Conn struct{ Client, Server netip.AddrPort }
 
 // normalized returns c without the IPv4-in-IPv6 prefixes that a dual-stack socket adds.
@@ -58,8 +56,10 @@ func (t processTree) groupOf(pid int, groups []int) int {
 	return 0
 }
 
-// A Finder looks for connections among some process groups. A scan reads tables of the whole system, so one runs at a
-// time, and serves all lookups that have waited for it.
+// A Finder finds which of some process groups has opened a loopback connection. On a laptop, nothing else tells the
+// calls of a function from those of any other program.
+//
+// A scan reads tables of the whole system, so one runs at a time, and serves all lookups that have waited for it.
 type Finder struct {
 	listGroups func(context.Context) ([]int, error)
 	scan       func(ctx context.Context, groups []int) owners
@@ -123,10 +123,10 @@ func scanWithLsof(ctx context.Context, groups []int) owners {
 	// With -b, lsof avoids the calls that block on a stalled mount, and -w silences its warnings about that.
 	// The directory of each process is selected too, so that ancestors without a connection are listed.
 	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-FgRn", "-iTCP", "-dcwd").Output() // may fail in part
-	return parseLsof(string(out), groups)
+	return parseLsofOwners(string(out), groups)
 }
 
-func parseLsof(out string, groups []int) owners {
+func parseLsofOwners(out string, groups []int) owners {
 	tree, holders := processTree{}, map[Conn][]int{}
 	pid := 0
 	for line := range strings.Lines(out) {

@@ -125,13 +125,13 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 }
 
 func TestParseLsof(t *testing.T) {
-	got := parseLsof("p6\ng6\nR8\nf3\nn[::1]:5->[::1]:8\n"+ // a child of 8
+	got := parseLsofOwners("p6\ng6\nR8\nf3\nn[::1]:5->[::1]:8\n"+ // a child of 8
 		"p8\ng7\nR1\nfcwd\nn/a g6\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\n"+
 		"p9\ng9\nR9\nf3\nn[::1]:5->[::1]:7\n", []int{7})
 	want := owners{
 		connBetween("[::1]:5", "[::1]:6"): 7, connBetween("[::1]:5", "[::1]:7"): 0, connBetween("[::1]:5", "[::1]:8"): 7,
 	}
 	if !maps.Equal(got, want) {
-		t.Errorf("parseLsof() = %v, want %v", got, want)
+		t.Errorf("parseLsofOwners() = %v, want %v", got, want)
 	}
 }

@@ -1,4 +1,6 @@
-package ports
+//go:build !linux
+
+package sockowner
 
 import (
 	"bytes"

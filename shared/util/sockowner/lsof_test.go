@@ -1,4 +1,6 @@
-package ports
+//go:build unix
+
+package sockowner
 
 import (
 	"errors"
