@@ -3,18 +3,13 @@ package sockowner
 import (
 	"context"
 	"net/netip"
-	"os/exec"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (
-	// lsofTimeout bounds lsof, which can hang on an unresponsive file system.
-	lsofTimeout = 10 * time.Second
 	// Any caller can cause a scan. After a burst, scans therefore take only one part in scanPeriodFactor of the time.
 	scanPeriodFactor = 5
 	scanBurst        = time.Second
@@ -62,7 +57,7 @@ func (t processTree) groupOf(pid int, groups []int) int {
 // A scan reads tables of the whole system, so one runs at a time, and serves all lookups that have waited for it.
 type Finder struct {
 	listGroups func(context.Context) ([]int, error)
-	scan       func(ctx context.Context, groups []int) owners
+	scan       func(groups []int) owners
 
 	lock       chan struct{} // guards the fields below
 	startedAt  time.Time     // of the last scan
@@ -107,53 +102,11 @@ func (f *Finder) currentOwners(ctx context.Context) (owners, error) {
 	f.found = nil
 	groups, f.err = f.listGroups(ctx)
 	if len(groups) > 0 {
-		f.found = f.scan(ctx, groups)
+		f.found = f.scan(groups)
 	}
 	if earliest := f.startedAt.Add(-scanBurst); f.nextScanAt.Before(earliest) {
 		f.nextScanAt = earliest
 	}
 	f.nextScanAt = f.nextScanAt.Add(scanPeriodFactor * time.Since(f.startedAt))
 	return f.found, f.err
-}
-
-// scanWithLsof is for systems without /proc.
-func scanWithLsof(ctx context.Context, groups []int) owners {
-	ctx, cancel := context.WithTimeout(ctx, lsofTimeout)
-	defer cancel()
-	// With -b, lsof avoids the calls that block on a stalled mount, and -w silences its warnings about that.
-	// The directory of each process is selected too, so that ancestors without a connection are listed.
-	out, _ := exec.CommandContext(ctx, "lsof", "-b", "-w", "-nP", "-FgRn", "-iTCP", "-dcwd").Output() // may fail in part
-	return parseLsofOwners(string(out), groups)
-}
-
-func parseLsofOwners(out string, groups []int) owners {
-	tree, holders := processTree{}, map[Conn][]int{}
-	pid := 0
-	for line := range strings.Lines(out) {
-		text := strings.TrimSpace(line[1:])
-		number, _ := strconv.Atoi(text)
-		switch line[0] {
-		case 'p':
-			pid = number
-		case 'g':
-			tree[pid] = processLinks{parent: tree[pid].parent, group: number}
-		case 'R':
-			tree[pid] = processLinks{parent: number, group: tree[pid].group}
-		case 'n':
-			localText, peerText, _ := strings.Cut(text, "->")
-			local, localErr := netip.ParseAddrPort(localText)
-			peer, peerErr := netip.ParseAddrPort(peerText)
-			if localErr == nil && peerErr == nil {
-				c := Conn{Client: local, Server: peer}.normalized()
-				holders[c] = append(holders[c], pid)
-			}
-		}
-	}
-	found := owners{}
-	for c, pids := range holders {
-		for _, pid := range pids {
-			found[c] = max(found[c], tree.groupOf(pid, groups))
-		}
-	}
-	return found
 }

@@ -78,7 +78,7 @@ func TestFindsChildWithOwnGroup(t *testing.T) {
 	if got, err := finderOf(own).Find(t.Context(), opened); got != own || err != nil {
 		t.Errorf("Find() = %d, %v, want %d", got, err, own)
 	}
-	if _, err := exec.LookPath("lsof"); err == nil && scanWithLsof(t.Context(), []int{own})[opened] != own {
+	if _, err := exec.LookPath("lsof"); err == nil && scanWithLsof([]int{own})[opened] != own {
 		t.Error("lsof does not find the child's connection")
 	}
 }
@@ -97,7 +97,7 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 		conn := connBetween("127.0.0.1:1", "127.0.0.1:2")
 		finder := finderOf(7)
 		var scanning time.Duration
-		finder.scan = func(context.Context, []int) owners {
+		finder.scan = func([]int) owners {
 			<-time.After(scanTime)
 			scanning += scanTime
 			return owners{conn: 7}
@@ -124,14 +124,15 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 	})
 }
 
-func TestParseLsof(t *testing.T) {
-	got := parseLsofOwners("p6\ng6\nR8\nf3\nn[::1]:5->[::1]:8\n"+ // a child of 8
-		"p8\ng7\nR1\nfcwd\nn/a g6\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\n"+
-		"p9\ng9\nR9\nf3\nn[::1]:5->[::1]:7\n", []int{7})
+func TestOwnersAmongTheOutputOfLsof(t *testing.T) {
+	processes := parseLsof([]byte("p6\ng6\nR8\nf3\nn[::1]:5->[::1]:8\n" + // a child of 8
+		"p8\ng7\nR1\nfcwd\nn/a g6\nf3\nn127.0.0.1:80\nf4\nn[::1]:5->[::1]:6\n" +
+		"p9\ng9\nR9\nf3\nn[::1]:5->[::1]:7\n"))
+	got := ownersAmong(processes, []int{7})
 	want := owners{
 		connBetween("[::1]:5", "[::1]:6"): 7, connBetween("[::1]:5", "[::1]:7"): 0, connBetween("[::1]:5", "[::1]:8"): 7,
 	}
 	if !maps.Equal(got, want) {
-		t.Errorf("parseLsofOwners() = %v, want %v", got, want)
+		t.Errorf("ownersAmong() = %v, want %v", got, want)
 	}
 }

@@ -3,12 +3,8 @@
 package sockowner
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"net/netip"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -16,7 +12,7 @@ import (
 	"time"
 )
 
-// lsof runs every query, so that one stall suspends them all.
+// lsof runs every query of this file, so that one stall suspends them all.
 var lsof = lsofRunner{program: "lsof", timeout: 3 * time.Second, retryDelay: 15 * time.Second}
 
 // ListListeners returns the listening sockets that this user can see, as reported by lsof.
@@ -25,59 +21,11 @@ func ListListeners() ([]Socket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing sockets: %w", err)
 	}
-	return parseLsof(out), nil
+	return listenersAmong(parseLsof(out)), nil
 }
 
 // MayBeListening always returns true, because macOS has no check that is cheaper than ListListeners.
 func MayBeListening(int) bool { return true }
-
-// parseLsof parses the output of lsof -F. The first letter of each line names a field: 'p' starts a process
-// and 'u' is its user ID; 'f' starts one of its file descriptors, 't' is the address family and 'n' the
-// host:port.
-func parseLsof(out []byte) (all []Socket) {
-	var current Socket
-	var kernelAddress string
-	for line := range bytes.Lines(out) {
-		text := strings.TrimSpace(string(line))
-		if text == "" {
-			continue
-		}
-		value := text[1:]
-		switch text[0] {
-		case 'p':
-			current = Socket{UID: os.Getuid()}
-			current.PID, _ = strconv.Atoi(value)
-		case 'u':
-			current.UID, _ = strconv.Atoi(value)
-		case 'f':
-			kernelAddress = ""
-			current.IPv6Only = false
-		case 't':
-			current.IP = netip.IPv4Unspecified()
-			if value == "IPv6" {
-				current.IP = netip.IPv6Unspecified()
-			}
-		case 'd': // the address of the socket in the kernel
-			kernelAddress = value
-		case 'n':
-			host, port, ok := strings.CutLast(value, ":")
-			if !ok {
-				continue
-			}
-			socket := current
-			socket.Port, _ = strconv.Atoi(port)
-			if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
-				socket.IP = ip
-			}
-			// lsof reports no inode for a socket, so the ID is a hash of what identifies it.
-			h := fnv.New64a()
-			_, _ = fmt.Fprint(h, kernelAddress, value, socket.IP) // never fails
-			socket.ID = h.Sum64()
-			all = append(all, socket)
-		}
-	}
-	return all
-}
 
 // SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
 // daemons such as Gradle's, which would be mistaken for the application's.
@@ -108,7 +56,7 @@ func FindOwner(socket Socket) (pid int, name string) {
 // PeerPorts returns the port at the other end of each TCP connection that the processes have over loopback.
 func PeerPorts(pids []int) []int {
 	out, _ := lsof.run("-iTCP", "-sTCP:ESTABLISHED", "-Fpn") // after an error, none is known
-	return parsePeerPorts(out, pids)
+	return peerPortsAmong(parseLsof(out), pids)
 }
 
 // ListensOnUnixSocket always returns false, because only Linux is asked for the state of Unix sockets.

@@ -3,11 +3,7 @@ package sockowner
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"os/exec"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 )
@@ -31,7 +27,7 @@ type lsofRunner struct {
 }
 
 // run returns the output of lsof. It ignores the exit status: lsof also fails if nothing matches, and
-// process.Manager, which reaps every child of this program, may collect the status first.
+// the local supervisor, which reaps every child that it has, may collect the status first.
 func (r *lsofRunner) run(args ...string) ([]byte, error) {
 	if r.isSuspended(time.Now()) {
 		return nil, errLsofStalled
@@ -84,21 +80,4 @@ func (r *lsofRunner) isSuspended(now time.Time) bool {
 	default:
 		return true
 	}
-}
-
-// parsePeerPorts returns the ports of the processes' peers on loopback. In the output of lsof -Fpn, a line that begins
-// with 'p' starts a process, and one that begins with 'n' is a connection, written as local->peer.
-func parsePeerPorts(out []byte, pids []int) (peerPorts []int) {
-	pid := 0
-	for field := range strings.FieldsSeq(string(out)) {
-		if number, isProcess := strings.CutPrefix(field, "p"); isProcess {
-			pid, _ = strconv.Atoi(number) // 0 matches no process
-		}
-		_, address, _ := strings.Cut(field, "->")
-		peer, err := netip.ParseAddrPort(address)
-		if err == nil && peer.Addr().IsLoopback() && slices.Contains(pids, pid) {
-			peerPorts = append(peerPorts, int(peer.Port()))
-		}
-	}
-	return peerPorts
 }

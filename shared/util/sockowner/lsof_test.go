@@ -4,10 +4,13 @@ package sockowner
 
 import (
 	"errors"
+	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 )
@@ -65,10 +68,50 @@ func TestLsofStaysSuspendedUntilStalledProcessExits(t *testing.T) {
 	}
 }
 
-func TestParsePeerPortsKeepsLoopbackPeersOfTheGivenProcesses(t *testing.T) {
+func TestPeerPortsAreLoopbackPeersOfTheGivenProcesses(t *testing.T) {
 	const out = "p10\nf3\nn127.0.0.1:50000->127.0.0.1:6379\nf4\nn192.0.2.1:50001->192.0.2.2:443\n" +
 		"p11\nf3\nn127.0.0.1:6379->127.0.0.1:50000\np12\nf5\nn[::1]:50002->[::1]:5432\n"
-	if got, want := parsePeerPorts([]byte(out), []int{10, 12}), []int{6379, 5432}; !slices.Equal(got, want) {
-		t.Errorf("parsePeerPorts() = %v, want %v", got, want)
+	if got, want := peerPortsAmong(parseLsof([]byte(out)), []int{10, 12}), []int{6379, 5432}; !slices.Equal(got, want) {
+		t.Errorf("peerPortsAmong() = %v, want %v", got, want)
+	}
+}
+
+// Only macOS gets its listeners from lsof, but its output is the same elsewhere.
+func TestListenersAmongTheOutputOfRealLsof(t *testing.T) {
+	if _, err := exec.LookPath("lsof"); err != nil {
+		t.Skip("lsof is not installed")
+	}
+	runner := lsofRunner{program: "lsof", timeout: time.Minute}
+	for _, ip := range []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.IPv4Unspecified()} {
+		listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: ip.AsSlice()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer listener.Close()
+		out, err := runner.run("-a", "-p", strconv.Itoa(os.Getpid()), "-iTCP", "-sTCP:LISTEN", "-FpuLftdn")
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := Socket{
+			IP:   ip,
+			Port: listener.Addr().(*net.TCPAddr).Port,
+			UID:  os.Getuid(),
+			PID:  os.Getpid(),
+		}
+		got, _ := FindListenerOnPort(want.Port, listenersAmong(parseLsof(out)))
+		got.ID = 0 // a hash
+		if got != want {
+			t.Errorf("listener = %+v, want %+v; lsof wrote:\n%s", got, want, out)
+		}
+	}
+}
+
+func TestWildcardListenersKeepTheirFamily(t *testing.T) {
+	got := listenersAmong(parseLsof([]byte("p10\nu501\nf3\ntIPv6\nd0x1\nn*:80\nf4\ntIPv4\nd0x2\nn*:80\n")))
+	if len(got) != 2 || got[0].IP != netip.IPv6Unspecified() || got[1].IP != netip.IPv4Unspecified() {
+		t.Fatalf("listeners = %+v, want one on [::] and one on 0.0.0.0", got)
+	}
+	if got[0].ID == got[1].ID {
+		t.Errorf("both listeners have the ID %d, want different ones", got[0].ID)
 	}
 }
