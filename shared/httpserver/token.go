@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/api/problem"
@@ -79,4 +81,36 @@ func RefuseInsecure(addr string, insecure bool) error {
 	return fmt.Errorf("refusing to serve internal traffic unencrypted on %s, which other machines can reach: put "+
 		"ca.crt, tls.crt and tls.key into the secrets directory, listen on 127.0.0.1, or allow it with …_INSECURE=true "+
 		"where the network is trusted", addr)
+}
+
+// PeerPolicy says how a program may connect to other SlimFaas programs.
+type PeerPolicy struct {
+	Program  string // such as "edge"; its settings begin with this name
+	HasTLS   bool
+	Insecure bool // allows unencrypted connections to other machines
+}
+
+// CheckURLs returns an error if one of the URLs is malformed, or would be used without TLS although TLS is required.
+// sendsPlaintextRemotely is true if Insecure has allowed an unencrypted connection to another machine.
+func (p PeerPolicy) CheckURLs(urls []string) (sendsPlaintextRemotely bool, err error) {
+	prefix := strings.ToUpper(p.Program)
+	advice := "put ca.crt, tls.crt and tls.key into " + prefix + "_SECRETS_DIR"
+	var errs []error
+	for _, raw := range urls {
+		u, err := url.Parse(strings.TrimSpace(raw))
+		switch {
+		case err != nil || u.Host == "":
+			errs = append(errs, fmt.Errorf("invalid address %q: expected scheme://host:port", raw))
+		case p.HasTLS:
+		case u.Scheme == "https" || u.Scheme == "tls":
+			errs = append(errs, fmt.Errorf("%s requires TLS: %s", raw, advice))
+		case IsLoopbackAddr(u.Host):
+		case p.Insecure:
+			sendsPlaintextRemotely = true
+		default:
+			errs = append(errs, fmt.Errorf("refusing to send the %s's token unencrypted to %s on another machine: %s, "+
+				"or allow it with %s_INSECURE=true where the network is trusted", p.Program, u.Host, advice, prefix))
+		}
+	}
+	return sendsPlaintextRemotely, errors.Join(errs...)
 }

@@ -3,12 +3,8 @@ package app
 import (
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
-	"net/url"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/shared/busclient"
@@ -78,24 +74,10 @@ func (a *App) checkQueueURLs() error {
 // would be used without TLS although TLS is required. sendsPlaintextRemotely is true if EDGE_INSECURE has
 // allowed an unencrypted connection to another machine.
 func CheckQueueURLs(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool, err error) {
-	var errs []error
-	for _, raw := range slices.Concat(links.QueueAPIURLs, links.BusURLs) {
-		u, err := url.Parse(strings.TrimSpace(raw))
-		switch {
-		case err != nil || u.Host == "":
-			errs = append(errs, fmt.Errorf("invalid address %q: expected scheme://host:port", raw))
-		case hasTLS:
-		case u.Scheme == "https" || u.Scheme == "tls":
-			errs = append(errs, fmt.Errorf("%s requires TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
-		case httpserver.IsLoopbackAddr(u.Host):
-		case links.Insecure:
-			sendsPlaintextRemotely = true
-		default:
-			errs = append(errs,
-				fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: "+
-					"put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR, "+
-					"or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
-		}
+	policy := httpserver.PeerPolicy{
+		Program:  "edge",
+		HasTLS:   hasTLS,
+		Insecure: links.Insecure,
 	}
-	return sendsPlaintextRemotely, errors.Join(errs...)
+	return policy.CheckURLs(slices.Concat(links.QueueAPIURLs, links.BusURLs))
 }

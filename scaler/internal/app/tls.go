@@ -4,9 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -34,24 +32,15 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 	if err := httpserver.RefuseInsecure(a.APIAddress, a.Insecure); err != nil {
 		errs = append(errs, fmt.Errorf("SCALER_API_ADDRESS: %w", err))
 	}
-	isExposedUnencrypted := !httpserver.IsLoopbackAddr(a.APIAddress)
-	for _, rawURL := range slices.Concat(a.QueueAPI, a.BusURLs) {
-		u, err := url.Parse(strings.TrimSpace(rawURL))
-		switch {
-		case err != nil || u.Host == "":
-			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", rawURL))
-		case u.Scheme == "https" || u.Scheme == "tls":
-			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR", rawURL))
-		case httpserver.IsLoopbackAddr(u.Host):
-		case a.Insecure:
-			isExposedUnencrypted = true
-		default:
-			errs = append(errs,
-				fmt.Errorf("refusing to send the scaler's token unencrypted to %s on another machine: "+
-					"put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR, "+
-					"or allow it with SCALER_INSECURE=true where the network is trusted", u.Host))
-		}
+	policy := httpserver.PeerPolicy{
+		Program:  "scaler",
+		Insecure: a.Insecure,
 	}
+	sendsPlaintextRemotely, err := policy.CheckURLs(slices.Concat(a.QueueAPI, a.BusURLs))
+	if err != nil {
+		errs = append(errs, err)
+	}
+	isExposedUnencrypted := sendsPlaintextRemotely || !httpserver.IsLoopbackAddr(a.APIAddress)
 	if isExposedUnencrypted && len(errs) == 0 {
 		a.Log.Warn("internal links are not encrypted, and other machines reach them: SCALER_INSECURE allows it")
 	}

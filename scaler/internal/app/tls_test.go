@@ -55,7 +55,7 @@ func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 		"TLS without certificates": {Options{
 			Listen:     Listen{APIAddress: "127.0.0.1:1"},
 			Neighbours: Neighbours{QueueAPI: []string{"https://127.0.0.1:1"}},
-		}, "asks for TLS"},
+		}, "requires TLS"},
 	} {
 		c.options.Log = slog.New(slog.DiscardHandler)
 		got, err := (&App{Options: c.options}).loadTLS()
