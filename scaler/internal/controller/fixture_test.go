@@ -57,7 +57,7 @@ func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 		fx := &fixture{
 			t:            t,
 			orchestrator: orchestratortest.NewFake(),
-			queue:        &fakeQueue{lastActiveAt: map[string]time.Time{}, overrides: map[string]override{}},
+			queue:        &fakeQueue{lastActiveAt: map[string]time.Time{}, overrides: map[string]fakeOverride{}},
 		}
 		fx.orchestrator.StartupDelay = 100 * time.Millisecond
 		for _, name := range edges {
@@ -435,12 +435,12 @@ type fakeQueue struct {
 	unavailable    bool
 	sessions       []*wire.Session
 	lastActiveAt   map[string]time.Time
-	overrides      map[string]override
+	overrides      map[string]fakeOverride
 	demand         *wire.DemandReport
 	operationTotal int // number of successful calls of Do
 }
 
-type override struct {
+type fakeOverride struct {
 	replicas  int
 	expiresAt time.Time
 }
@@ -512,7 +512,7 @@ func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
 // setOverride pins a replica count, as PUT /scale does.
 func (fx *fixture) setOverride(name string, replicas int, duration time.Duration) {
 	fx.queue.mu.Lock()
-	fx.queue.overrides[name] = override{replicas, time.Now().Add(duration)}
+	fx.queue.overrides[name] = fakeOverride{replicas, time.Now().Add(duration)}
 	fx.queue.mu.Unlock()
 	fx.scalerController.NotifyQueueStateChanged()
 	synctest.Wait()
