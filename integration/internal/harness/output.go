@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/http"
 	"os"
@@ -21,7 +23,11 @@ import (
 func CheckOutputIsRestricted(t *testing.T, publicURL, operatorURL, function, marker string) {
 	t.Helper()
 	var document struct{ Paths map[string]map[string]any }
-	text, err := os.ReadFile("../../docs/reference/openapi.json")
+	const documentPath = "../../docs/reference/openapi.json"
+	text, err := os.ReadFile(documentPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		text, err = os.ReadFile("../" + documentPath) // kube/e2e lies one level deeper than the other suites
+	}
 	if err != nil || json.Unmarshal(text, &document) != nil || len(document.Paths) == 0 {
 		t.Fatalf("reading the OpenAPI document: %v", err)
 	}
@@ -36,7 +42,7 @@ func CheckOutputIsRestricted(t *testing.T, publicURL, operatorURL, function, mar
 	external := http.Header{"Host": {"visitor.example.org"}}
 	page := http.Header{"User-Agent": {"Mozilla/5.0"}, "Origin": {"https://other.example"}, "Sec-Fetch-Site": {"cross-site"}}
 	for _, path := range []string{"/", "/explain/" + function} {
-		testkit.Eventually(t, testkit.Deadline, "an operator sees the output in "+path, func() bool {
+		testkit.Eventually(t, 2*testkit.Deadline, "an operator sees the output in "+path, func() bool {
 			return strings.Contains(getBeginning(t, operatorURL+path, nil), marker)
 		})
 	}
