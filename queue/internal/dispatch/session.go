@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -228,7 +229,7 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 	result := attemptResult{
 		outcome:    reported.GetOutcome(),
 		status:     reported.GetStatus(),
-		reason:     truncateError(reported.GetError()),
+		reason:     truncate.Prefix(reported.GetError(), maxErrorBytes),
 		retryAfter: time.Duration(min(reported.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
 		response:   reported.GetAnswer(),
 		isRefused:  reported.GetRefused(),
@@ -272,18 +273,6 @@ func parseCallID(b []byte) (id raftcmd.ID, ok bool) {
 	ok = len(b) == len(id)
 	copy(id[:], b)
 	return id, ok
-}
-
-// truncateError shortens text to at most maxErrorBytes without splitting a UTF-8 character.
-func truncateError(text string) string {
-	if len(text) <= maxErrorBytes {
-		return text
-	}
-	end := maxErrorBytes
-	for end > 0 && text[end]&0xC0 == 0x80 {
-		end--
-	}
-	return text[:end]
 }
 
 func stateName(s fsm.State) string {
