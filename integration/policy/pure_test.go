@@ -57,6 +57,8 @@ func TestPurePackagesImportOnlyPureCode(t *testing.T) {
 				isAllowed = p.relativePath() == "shared/util/cron"
 			case dep == "golang.org/x/text/unicode/rangetable": // only constant tables
 				isAllowed = p.relativePath() == "shared/util/digest"
+			case isUnder(dep, "golang.org/x/text"): // only to decode bytes
+				isAllowed = p.relativePath() == "shared/util/userinput"
 			default:
 				isAllowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
 			}
