@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -53,7 +54,7 @@ func TestJobTellsArgoCDToLeaveItAlone(t *testing.T) {
 
 func TestReplicasAppliedByArgoCDAreReportedOnlyAfterReset(t *testing.T) {
 	t.Parallel()
-	sleep := replicaChange{observedAt: time.Now(), oldReplicas: 1, manager: userAgent}
+	sleep := replicaChange{observedAt: time.Now(), oldReplicas: 1, manager: apiclient.UserAgent}
 	reset := replicaChange{observedAt: time.Now(), newReplicas: 1, manager: "argocd-controller"}
 	tests := []struct {
 		manager string

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *workloadObject {
@@ -120,10 +121,10 @@ func TestOlderGenerationIsIgnored(t *testing.T) {
 
 func TestTemplateAnnotationsTakePrecedence(t *testing.T) {
 	t.Parallel()
-	got := relevantAnnotations(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"},
+	got := apiclient.RelevantAnnotations(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"},
 		map[string]string{"SlimFaas/ReplicasMin": "2"})
 	if len(got) != 2 || got["SlimFaas/ReplicasMin"] != "2" || got["SlimFaas/Port"] != "1" {
-		t.Errorf("relevantAnnotations() = %v, want only SlimFaas/ReplicasMin=2 and SlimFaas/Port=1", got)
+		t.Errorf("apiclient.RelevantAnnotations() = %v, want only SlimFaas/ReplicasMin=2 and SlimFaas/Port=1", got)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -39,7 +40,7 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 	for _, name := range victims {
 		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
 		switch {
-		case isForbidden(err) && isDenied(err):
+		case apiclient.IsForbidden(err) && apiclient.IsDenied(err):
 			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete",
 				"namespace", o.namespace, "err", err)
 			return nil
@@ -48,7 +49,7 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 			d.deletionCostSetAt[o.namespace+"/"+name] = time.Now()
 			d.mu.Unlock()
 		case apierrors.IsNotFound(err):
-		case (isDenied(err) || isWebhookDenial(err.Error())) && o.annotations[function.AnnotationIdleCheck] == "":
+		case (apiclient.IsDenied(err) || apiclient.IsWebhookDenial(err.Error())) && o.annotations[function.AnnotationIdleCheck] == "":
 			d.log.Warn("a policy denies setting pod deletion cost, so Kubernetes chooses which pods to delete",
 				"namespace", o.namespace, "err", err)
 		default:
@@ -61,9 +62,9 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 // checkPodPatchPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name
 // that cannot exist, which works because authorization is checked before the lookup.
 func (d *Driver) checkPodPatchPermission(ctx context.Context, namespace string) error {
-	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 	defer cancel()
-	if err := d.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); isForbidden(err) {
+	if err := d.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); apiclient.IsForbidden(err) {
 		return err
 	}
 	return nil
@@ -72,8 +73,8 @@ func (d *Driver) checkPodPatchPermission(ctx context.Context, namespace string) 
 // patchDeletionCost sets a pod's deletion cost to a JSON value. "null" removes the annotation.
 func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, jsonValue string) error {
 	body := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, deletionCostAnnotation, jsonValue)
-	return d.client.core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).
-		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
+	return d.client.Core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).
+		Param("fieldManager", apiclient.UserAgent).Body(body).Do(ctx).Error()
 }
 
 // removeDeletionCostsLoop periodically removes the deletion cost from pods that survived a scale-down, until
@@ -88,10 +89,10 @@ func (s *watchSession) removeDeletionCostsLoop(ctx context.Context) {
 		case <-ticker.C:
 		}
 		for _, pod := range s.pruneVictims(time.Now()) {
-			requestCtx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+			requestCtx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 			err := s.patchDeletionCost(requestCtx, pod.namespace, pod.name, "null")
 			cancel()
-			if err == nil || apierrors.IsNotFound(err) || isForbidden(err) {
+			if err == nil || apierrors.IsNotFound(err) || apiclient.IsForbidden(err) {
 				s.mu.Lock()
 				delete(s.deletionCostSetAt, pod.namespace+"/"+pod.name)
 				s.mu.Unlock()

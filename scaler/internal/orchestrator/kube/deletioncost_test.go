@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -46,7 +47,7 @@ func TestScaleDownWaitsUntilTheDrainedPodIsMarked(t *testing.T) {
 				c.status, c.message)
 		}))
 		t.Cleanup(server.Close)
-		apiClient, err := newClient(&rest.Config{Host: server.URL}, 100, 100, testkit.Deadline)
+		apiClient, err := apiclient.New(&rest.Config{Host: server.URL}, 100, 100, testkit.Deadline)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -105,7 +106,7 @@ func probeEdges(ctx context.Context, edges []edgePod) (failed map[string]bool) {
 		probes.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, edgeProbeTimeout)
 			defer cancel()
-			prober := probe.Prober{UserAgent: userAgent}
+			prober := probe.Prober{UserAgent: apiclient.UserAgent}
 			errs[i] = prober.Probe(ctx, edge.addresses[0].IP, edge.adminPort, &function.Health{Path: "/health"})
 		})
 	}

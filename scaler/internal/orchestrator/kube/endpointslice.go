@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 const (
@@ -160,5 +162,5 @@ func trimSlice(object any) (any, error) {
 		s.Endpoints = nil
 		s.Ports = nil
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }

@@ -7,6 +7,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -151,19 +152,23 @@ func (s *watchSession) notifyOfEnvironments() {
 // cronJobResources returns the CronJobs that may declare environments. The watch of jobs cannot tell: it runs only on
 // the leader, and after its first function table. Where jobs are not allowed, a CronJob declares nothing.
 func (d *Driver) cronJobResources() (resources []watchedResource) {
-	if d.singleNamespace() != "" {
+	if d.scope.Single() != "" {
 		return nil
 	}
-	namespaces := d.namespaces
-	if namespaces[0] == "" && d.ownNamespace != "" { // see jobNamespaces
-		namespaces = []string{"", d.ownNamespace}
+	namespaces := d.scope.Watched
+	if namespaces[0] == "" && d.scope.Own != "" { // see jobNamespaces
+		namespaces = []string{"", d.scope.Own}
 	}
 	for _, namespace := range namespaces {
 		resources = append(resources, watchedResource{
-			resourceClient: resourceClient{client: d.client.batch, resource: "cronjobs", namespace: namespace},
-			group:          "batch",
-			exampleObject:  &batchv1.CronJob{},
-			trim:           trimCronJobToMetadata,
+			ResourceClient: apiclient.ResourceClient{
+				Client:    d.client.Batch,
+				Resource:  "cronjobs",
+				Namespace: namespace,
+			},
+			group:         "batch",
+			exampleObject: &batchv1.CronJob{},
+			trim:          trimCronJobToMetadata,
 			put: func(s *watchSession, o any) []workloadRef {
 				c := o.(*batchv1.CronJob)
 				s.sessionCache.setDeclarer(workloadRef{c.Namespace, kindCronJob, c.Name}, job.IsJob(c.Annotations))

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 func TestRunFailsOnlyIfItsJobIsDenied(t *testing.T) {
@@ -30,8 +31,7 @@ func TestRunFailsOnlyIfItsJobIsDenied(t *testing.T) {
 		{apierrors.NewUnauthorized(denial), orchestrator.ErrRefused},
 	} {
 		d := offlineDriver()
-		d.missingPermissions = map[string]orchestrator.MissingPermission{}
-		d.loggedMissingPermissions = map[string]bool{}
+		d.permissions = apiclient.NewPermissions(d.log)
 		if got := d.classifyStartError(c.response, "ns"); !errors.Is(got, c.want) {
 			t.Errorf("classifyStartError() = %q, want %q", got, c.want)
 		}

@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 // This file writes Kubernetes Events directly, because client-go's recorder would link in 44 more packages.
@@ -83,8 +85,8 @@ func (d *Driver) recordEventOn(object corev1.ObjectReference, eventType, reason,
 		Type:                eventType,
 		Reason:              reason,
 		Message:             strings.ToValidUTF8(message[:min(len(message), maxEventMessageBytes)], ""),
-		Source:              corev1.EventSource{Component: userAgent},
-		ReportingController: userAgent,
+		Source:              corev1.EventSource{Component: apiclient.UserAgent},
+		ReportingController: apiclient.UserAgent,
 		FirstTimestamp:      now,
 		LastTimestamp:       now,
 		Count:               1,
@@ -134,7 +136,7 @@ func (d *Driver) sendEvents(ctx context.Context) {
 }
 
 func (d *Driver) sendEvent(ctx context.Context, event *corev1.Event) {
-	err := d.eventClient.core.Post().Namespace(event.Namespace).Resource("events").Body(event).Do(ctx).Error()
+	err := d.eventClient.Core.Post().Namespace(event.Namespace).Resource("events").Body(event).Do(ctx).Error()
 	if err == nil || ctx.Err() != nil {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
@@ -26,7 +27,7 @@ func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
 			cached.namespace, cached.uid)
 	}))
 	defer server.Close()
-	apiClient, err := newClient(&rest.Config{Host: server.URL}, 100, 100, time.Minute)
+	apiClient, err := apiclient.New(&rest.Config{Host: server.URL}, 100, 100, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,10 +15,10 @@ var _ orchestrator.NamespacedRunner = (*Driver)(nil)
 
 // JobScope implements orchestrator.NamespacedRunner.
 func (d *Driver) JobScope() (own, only string) {
-	if len(d.namespaces) == 1 {
-		only = d.namespaces[0] // empty for all namespaces
+	if len(d.scope.Watched) == 1 {
+		only = d.scope.Watched[0] // empty for all namespaces
 	}
-	return d.ownNamespace, only
+	return d.scope.Own, only
 }
 
 // jobName returns the name under which a job is reported. A name with a dot could pass for a job of another namespace,
@@ -27,7 +27,7 @@ func (d *Driver) jobName(namespace, name string) string {
 	if strings.Contains(name, ".") {
 		return namespace + "/" + name
 	}
-	return job.RelativeName(name, namespace, d.ownNamespace)
+	return job.RelativeName(name, namespace, d.scope.Own)
 }
 
 // jobDefinition is a job together with the template for its runs.
@@ -48,7 +48,7 @@ func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
 		return definition, true
 	}
 	shortName, namespace, _ := strings.Cut(name, ".")
-	definition.Namespace = cmp.Or(namespace, s.ownNamespace)
+	definition.Namespace = cmp.Or(namespace, s.scope.Own)
 	cronJob := s.cronJobs[definition.Namespace+"/"+shortName]
 	configuration, isConfigured := s.configuredJobs[shortName]
 	isConfigured = isConfigured && definition.Namespace == s.defaultJobNamespace()
@@ -72,8 +72,8 @@ func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
 // defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
 // and otherwise the first watched one.
 func (d *Driver) defaultJobNamespace() string {
-	if d.namespaces[0] == "" || slices.Contains(d.namespaces, d.ownNamespace) {
-		return d.ownNamespace
+	if d.scope.WatchesAll() || slices.Contains(d.scope.Watched, d.scope.Own) {
+		return d.scope.Own
 	}
-	return d.namespaces[0]
+	return d.scope.Watched[0]
 }

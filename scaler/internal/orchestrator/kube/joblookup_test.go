@@ -8,12 +8,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 func TestJobIsFoundOnlyInItsNamespace(t *testing.T) {
 	s := &jobWatchSession{
-		Driver:   &Driver{ownNamespace: "sys", namespaces: []string{""}, configuredJobs: job.Configurations{"etl": {}}},
+		Driver:   &Driver{scope: apiclient.Scope{Own: "sys", Watched: []string{""}}, configuredJobs: job.Configurations{"etl": {}}},
 		cronJobs: map[string]*batchv1.CronJob{},
 	}
 	for namespace, name := range map[string]string{"dev": "etl", "sys": "etl.prod", "prod": "db"} {

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -531,9 +532,9 @@ func trimCronJob(object any) (any, error) {
 		if !job.IsJob(c.Annotations) {
 			c.Spec = batchv1.CronJobSpec{}
 		}
-		c.Annotations = relevantAnnotations(c.Annotations, nil)
+		c.Annotations = apiclient.RelevantAnnotations(c.Annotations, nil)
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }
 
 func trimJob(object any) (any, error) {
@@ -547,5 +548,5 @@ func trimJob(object any) (any, error) {
 		}
 		j.Annotations = nil
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }

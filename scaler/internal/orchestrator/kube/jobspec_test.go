@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -178,7 +179,7 @@ func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
 		t.Fatalf("ParseConfigurations() reported %v, want no errors", errs)
 	}
 	s := &jobWatchSession{
-		Driver:   &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured},
+		Driver:   &Driver{scope: apiclient.Scope{Own: "shop", Watched: []string{"shop"}}, configuredJobs: configured},
 		cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()},
 	}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {

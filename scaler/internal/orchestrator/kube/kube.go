@@ -17,6 +17,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -35,10 +36,7 @@ const (
 	// Job requests have their own rate limit, so that starting a thousand Jobs does not delay the scale-up of
 	// a function.
 	jobQPS, jobBurst = 50, 100
-	// requestTimeout bounds every request except watches.
-	requestTimeout = 10 * time.Second
 
-	userAgent = "slimfaas-scaler"
 	// allNamespaces is the wildcard in Options.Namespaces.
 	allNamespaces = "*"
 	// namespaceFile is where a pod reads its own namespace.
@@ -66,31 +64,27 @@ type Options struct {
 
 // Driver implements orchestrator.Orchestrator.
 type Driver struct {
-	ownNamespace   string
-	namespaces     []string // a single empty string means all namespaces
-	client         *client  // for watches and scaling
-	leaseAPIClient *client  // for the Lease and Secrets
-	jobClient      *client
-	eventClient    *client
-	sliceClient    *client
+	scope          apiclient.Scope
+	informers      *apiclient.Informers
+	permissions    *apiclient.Permissions
+	client         *apiclient.Client // for watches and scaling
+	leaseAPIClient *apiclient.Client // for the Lease and Secrets
+	jobClient      *apiclient.Client
+	eventClient    *apiclient.Client
+	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
 	configuredJobs job.Configurations
 	jobProblems    []string
 	log            *slog.Logger
-	listCount      atomic.Uint64
 	claims         atomic.Pointer[addressClaims]     // those of cluster, for the watch of jobs
 	handover       atomic.Pointer[override.Handover] // see serviceState
 	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
-	mu                       sync.Mutex
-	cluster                  *clusterCache        // nil until the first listing completes
-	activeWatch              *watchSession        // the running watch; nil until it has listed everything
-	publishedWorkloads       map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
-	highestEpoch             uint64               // highest fencing token seen in a request of a leading scaler
-	loggedMissingPermissions map[string]bool      // see logMissingPermission
-	permissionPollInterval   time.Duration        // overridden by tests
-	// missingPermissions holds what MissingPermissions returns, by permissionKey.
-	missingPermissions map[string]orchestrator.MissingPermission
+	mu                 sync.Mutex
+	cluster            *clusterCache        // nil until the first listing completes
+	activeWatch        *watchSession        // the running watch; nil until it has listed everything
+	publishedWorkloads map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
+	highestEpoch       uint64               // highest fencing token seen in a request of a leading scaler
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
 	forbiddenSince    map[string]time.Time
@@ -127,43 +121,42 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{
-		ownNamespace:             ownNamespace,
-		log:                      log,
-		configuredJobs:           options.Jobs,
-		jobProblems:              options.JobProblems,
-		permissionPollInterval:   defaultPermissionPollInterval,
-		publishedWorkloads:       map[workloadRef]bool{},
-		loggedMissingPermissions: map[string]bool{},
-		missingPermissions:       map[string]orchestrator.MissingPermission{},
-		forbiddenSince:           map[string]time.Time{},
-		deletionCostSetAt:        map[string]time.Time{},
-		sleepRecords:             sleepRecords{},
-		sleepRecordsChanged:      notify.NewSignal(),
-		routingChanged:           notify.NewSignal(),
-		servicePorts:             options.ServicePorts,
-		pendingEvents:            make(chan *corev1.Event, maxPendingEvents),
+		scope:               apiclient.Scope{Own: ownNamespace},
+		informers:           &apiclient.Informers{},
+		permissions:         apiclient.NewPermissions(log),
+		log:                 log,
+		configuredJobs:      options.Jobs,
+		jobProblems:         options.JobProblems,
+		publishedWorkloads:  map[workloadRef]bool{},
+		forbiddenSince:      map[string]time.Time{},
+		deletionCostSetAt:   map[string]time.Time{},
+		sleepRecords:        sleepRecords{},
+		sleepRecordsChanged: notify.NewSignal(),
+		routingChanged:      notify.NewSignal(),
+		servicePorts:        options.ServicePorts,
+		pendingEvents:       make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.namespaces, err = parseNamespaces(options.Namespaces, ownNamespace)
+	d.scope.Watched, err = parseNamespaces(options.Namespaces, ownNamespace)
 	if err != nil {
 		return nil, err
 	}
-	d.client, err = newClient(config, ScaleQPS, ScaleBurst, 0)
+	d.client, err = apiclient.New(config, ScaleQPS, ScaleBurst, 0)
 	if err != nil {
 		return nil, err
 	}
-	d.jobClient, err = newClient(config, jobQPS, jobBurst, 0)
+	d.jobClient, err = apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err
 	}
-	d.eventClient, err = newClient(config, eventQPS, eventQPS, requestTimeout)
+	d.eventClient, err = apiclient.New(config, eventQPS, eventQPS, apiclient.RequestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	d.sliceClient, err = newClient(config, ScaleQPS, ScaleBurst, shortRequestTimeout)
+	d.sliceClient, err = apiclient.New(config, ScaleQPS, ScaleBurst, apiclient.ShortRequestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	d.leaseAPIClient, err = newClient(config, leaseQPS, leaseBurst, leaseRequestTimeout)
+	d.leaseAPIClient, err = apiclient.New(config, leaseQPS, leaseBurst, leaseRequestTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -228,23 +221,22 @@ func parseNamespaces(configured []string, ownNamespace string) ([]string, error)
 }
 
 // Namespace returns the namespace that this scaler runs in.
-func (d *Driver) Namespace() string { return d.ownNamespace }
+func (d *Driver) Namespace() string { return d.scope.Own }
 
 // WatchedNamespaces returns the namespaces of the functions, or "*" for all.
 func (d *Driver) WatchedNamespaces() []string {
-	if len(d.namespaces) == 1 && d.namespaces[0] == "" {
+	if d.scope.WatchesAll() {
 		return []string{allNamespaces}
 	}
-	return d.namespaces
+	return d.scope.Watched
 }
 
 // ListCount returns the number of full listings requested from the API server so far.
-func (d *Driver) ListCount() uint64 { return d.listCount.Load() }
+func (d *Driver) ListCount() uint64 { return d.informers.ListCount() }
 
-// singleNamespace returns the watched namespace if there is exactly one, and otherwise "".
-func (d *Driver) singleNamespace() string {
-	if len(d.namespaces) == 1 {
-		return d.namespaces[0]
-	}
-	return ""
+var _ orchestrator.PermissionReporter = (*Driver)(nil)
+
+// MissingPermissions implements orchestrator.PermissionReporter.
+func (d *Driver) MissingPermissions() []orchestrator.MissingPermission {
+	return d.permissions.Missing()
 }

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/election"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -276,30 +277,30 @@ type leaseClient struct{ *Driver }
 
 func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 	var lease coordinationv1.Lease
-	err := c.leaseAPIClient.get(ctx, c.leaseAPIClient.coordination, c.ownNamespace, "leases", leaseName, &lease)
+	err := apiclient.Get(ctx, c.leaseAPIClient.Coordination, c.scope.Own, "leases", leaseName, &lease)
 	return &lease, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var created coordinationv1.Lease
-	err := c.leaseAPIClient.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(
+	err := c.leaseAPIClient.Coordination.Post().Namespace(c.scope.Own).Resource("leases").Body(lease).Do(
 		ctx).Into(&created)
 	return &created, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var updated coordinationv1.Lease
-	err := c.leaseAPIClient.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(
+	err := c.leaseAPIClient.Coordination.Put().Namespace(c.scope.Own).Resource("leases").Name(leaseName).Body(lease).Do(
 		ctx).Into(&updated)
 	return &updated, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) logIfForbidden(err error) error {
 	if err == nil {
-		c.clearMissingPermission("leases", c.ownNamespace)
+		c.permissions.Clear("leases", c.scope.Own)
 	}
-	if isForbidden(err) {
-		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update",
+	if apiclient.IsForbidden(err) {
+		c.permissions.ReportMissing("leases", "coordination.k8s.io", c.scope.Own, "get, create, update",
 			"no scaler can become leader: no function goes to sleep, and async calls wake no function")
 	}
 	return err

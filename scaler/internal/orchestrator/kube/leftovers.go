@@ -8,6 +8,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 // When a Service loses its selector, Kubernetes keeps its Endpoints and slices but stops updating them. These
@@ -66,25 +68,25 @@ func (r *serviceRouting) bypassReason(o *workloadObject) string {
 func (d *Driver) deleteLeftovers(ctx context.Context, name objectName, leftovers []*discoveryv1.EndpointSlice) error {
 	api := d.sliceClient
 	var endpoints corev1.Endpoints // deprecated, but Kubernetes still creates them
-	err := api.get(ctx, api.core, name.namespace, resourceEndpoints, name.name, &endpoints)
+	err := apiclient.Get(ctx, api.Core, name.namespace, resourceEndpoints, name.name, &endpoints)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err
 	}
 	hasEndpoints := err == nil
 	var service corev1.Service
-	if err := api.get(ctx, api.core, name.namespace, "services", name.name, &service); err != nil {
+	if err := apiclient.Get(ctx, api.Core, name.namespace, "services", name.name, &service); err != nil {
 		return err
 	}
 	if routed := newRoutedService(&service); routed == nil || routed.refusal != "" {
 		return nil
 	}
 	if hasEndpoints {
-		if err := deleteIfUnchanged(ctx, api.core, resourceEndpoints, &endpoints.ObjectMeta); err != nil {
+		if err := deleteIfUnchanged(ctx, api.Core, resourceEndpoints, &endpoints.ObjectMeta); err != nil {
 			return err
 		}
 	}
 	for _, slice := range leftovers {
-		if err := deleteIfUnchanged(ctx, api.discovery, resourceSlices, &slice.ObjectMeta); err != nil {
+		if err := deleteIfUnchanged(ctx, api.Discovery, resourceSlices, &slice.ObjectMeta); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -49,8 +50,8 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		switch {
 		case !restorePostponed && err == nil:
 			lastLoggedError = ""
-		case !restorePostponed && (isForbidden(err) || apierrors.IsNotFound(err)):
-			retryTimer = time.After(d.permissionPollInterval)
+		case !restorePostponed && (apiclient.IsForbidden(err) || apierrors.IsNotFound(err)):
+			retryTimer = time.After(d.permissions.PollInterval)
 		default:
 			retryTimer = time.After(maintenanceRetryDelay)
 		}

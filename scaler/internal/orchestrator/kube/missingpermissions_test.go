@@ -9,16 +9,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 func TestMissingPermissionIsListedUntilARequestSucceeds(t *testing.T) {
 	t.Parallel()
 	d := &Driver{
-		ownNamespace:             "shop",
-		log:                      slog.New(slog.DiscardHandler),
-		loggedMissingPermissions: map[string]bool{},
-		missingPermissions:       map[string]orchestrator.MissingPermission{},
+		scope:       apiclient.Scope{Own: "shop"},
+		permissions: apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
 	}
 	client := &leaseClient{Driver: d}
 	denied := apierrors.NewForbidden(schema.GroupResource{Resource: "leases"}, leaseName, errors.New("RBAC"))

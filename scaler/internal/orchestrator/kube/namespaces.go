@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -20,22 +21,20 @@ var _ orchestrator.NamespaceLister = (*Driver)(nil)
 
 const kindNamespace = "Namespace"
 
-func (d *Driver) watchesAllNamespaces() bool { return d.namespaces[0] == "" }
-
-func (d *Driver) namespaceClient() resourceClient {
-	return resourceClient{
-		client:   d.client.core,
-		resource: "namespaces",
+func (d *Driver) namespaceClient() apiclient.ResourceClient {
+	return apiclient.ResourceClient{
+		Client:   d.client.Core,
+		Resource: "namespaces",
 	}
 }
 
 // namespaceResources returns the resource for Namespaces if all are watched. Only a ClusterRole can grant it.
 func (d *Driver) namespaceResources() []watchedResource {
-	if !d.watchesAllNamespaces() {
+	if !d.scope.WatchesAll() {
 		return nil
 	}
 	return []watchedResource{{
-		resourceClient:    d.namespaceClient(),
+		ResourceClient:    d.namespaceClient(),
 		impactIfForbidden: "annotations on Namespaces are not read, and deleted previews are not erased",
 		exampleObject:     &corev1.Namespace{},
 		trim:              trimNamespace,
@@ -57,7 +56,7 @@ func trimNamespace(object any) (any, error) {
 		n.Labels = nil
 		n.Status = corev1.NamespaceStatus{}
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }
 
 func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
@@ -70,7 +69,7 @@ func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
 	if n.IsAnnotated {
 		n.Settings = function.ParseNamespace(object.Annotations)
 	}
-	if n.Settings.IsPreview && n.Name == d.ownNamespace {
+	if n.Settings.IsPreview && n.Name == d.scope.Own {
 		n.Settings.IsPreview = false
 		n.Settings.Warnings = append(n.Settings.Warnings,
 			function.AnnotationPreview+" is ignored, because SlimFaas runs in this namespace")
@@ -119,7 +118,7 @@ func (s *watchSession) keepNamespacesIfForbidden() {
 // publishNamespaces sends the sink the Namespaces of a complete listing. The caller holds mu.
 func (s *watchSession) publishNamespaces() {
 	sink, ok := s.sink.(orchestrator.NamespaceSink)
-	if !ok || !s.watchesAllNamespaces() {
+	if !ok || !s.scope.WatchesAll() {
 		return
 	}
 	sink.ResetNamespaces(maps.Clone(s.cluster.namespaces), !s.cluster.namespacesForbidden)
@@ -150,19 +149,19 @@ func (cluster *clusterCache) isPreview(namespace string) bool {
 // ListNamespaces implements orchestrator.NamespaceLister. A list without a resource version and a limit is complete,
 // and is never served from a stale cache.
 func (d *Driver) ListNamespaces(ctx context.Context) (map[string]*orchestrator.Namespace, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	var list corev1.NamespaceList
-	if err := d.namespaceClient().request(metav1.ListOptions{}).Do(ctx).Into(&list); err != nil {
+	if err := d.namespaceClient().Request(metav1.ListOptions{}).Do(ctx).Into(&list); err != nil {
 		return nil, fmt.Errorf("list namespaces: %w", err)
 	}
 	byName := make(map[string]*orchestrator.Namespace, len(list.Items))
 	for i := range list.Items {
 		byName[list.Items[i].Name] = d.toNamespace(&list.Items[i])
 	}
-	if list.Continue != "" || byName[d.ownNamespace] == nil {
+	if list.Continue != "" || byName[d.scope.Own] == nil {
 		return nil, fmt.Errorf("list namespaces: the response is incomplete: it has %d, and should have %s",
-			len(byName), d.ownNamespace)
+			len(byName), d.scope.Own)
 	}
 	return byName, nil
 }

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -15,7 +16,7 @@ func putTestNamespace(s *watchSession, name string, annotations map[string]strin
 
 func TestAnnotatedNamespaceIsAnEnvironment(t *testing.T) {
 	t.Parallel()
-	d := &Driver{ownNamespace: "own"}
+	d := &Driver{scope: apiclient.Scope{Own: "own"}}
 	s := &watchSession{Driver: d, sessionCache: newClusterCache("")}
 	d.cluster = s.sessionCache
 	preview := map[string]string{function.AnnotationPreview: "true"}
@@ -52,7 +53,7 @@ func TestAnnotatedNamespaceIsAnEnvironment(t *testing.T) {
 func TestNamespacesAreReadOnlyIfAllAreWatched(t *testing.T) {
 	t.Parallel()
 	for want, namespaces := range [][]string{{"a", "b"}, {""}} {
-		d := &Driver{namespaces: namespaces, client: &client{}}
+		d := &Driver{scope: apiclient.Scope{Watched: namespaces}, client: &apiclient.Client{}}
 		if got := len(d.namespaceResources()); got != want {
 			t.Errorf("watching %q: %d resources for Namespaces, want %d", namespaces, got, want)
 		}

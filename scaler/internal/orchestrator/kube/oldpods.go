@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 // A ReplicaSet creates pods without waiting for its terminating ones, even with the strategy Recreate. A wake just
@@ -72,14 +73,14 @@ func (d *Driver) confirmOldPodsExited(ctx context.Context, o *workloadObject) er
 	if o.oldPodSelector == nil || o.replicas > 0 {
 		return nil
 	}
-	client := resourceClient{
-		client:    d.client.core,
-		resource:  "pods",
-		namespace: o.namespace,
-		selector:  metav1.FormatLabelSelector(o.oldPodSelector),
+	client := apiclient.ResourceClient{
+		Client:    d.client.Core,
+		Resource:  "pods",
+		Namespace: o.namespace,
+		Selector:  metav1.FormatLabelSelector(o.oldPodSelector),
 	}
 	var pods corev1.PodList
-	if err := client.request(metav1.ListOptions{}).Do(ctx).Into(&pods); err != nil {
+	if err := client.Request(metav1.ListOptions{}).Do(ctx).Into(&pods); err != nil {
 		return fmt.Errorf("list its pods: %w", err)
 	}
 	for i := range pods.Items {

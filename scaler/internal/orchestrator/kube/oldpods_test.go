@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -110,7 +111,7 @@ func TestWakeWaitsForPodThatTheWatchHasNotShown(t *testing.T) {
 			fmt.Fprint(w, `{"apiVersion": "autoscaling/v1", "kind": "Scale"}`)
 		}))
 		t.Cleanup(server.Close)
-		apiClient, err := newClient(&rest.Config{Host: server.URL}, 100, 100, testkit.Deadline)
+		apiClient, err := apiclient.New(&rest.Config{Host: server.URL}, 100, 100, testkit.Deadline)
 		if err != nil {
 			t.Fatal(err)
 		}

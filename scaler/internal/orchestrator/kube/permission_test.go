@@ -97,7 +97,7 @@ func watchAs(
 	if err != nil {
 		t.Fatal(err)
 	}
-	driver.permissionPollInterval = time.Second
+	driver.permissions.PollInterval = time.Second
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	recorder := &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}, changed: make(chan struct{}, 1)}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -97,8 +98,8 @@ func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
 		}
 		reason, err := s.fetchPodCreateError(ctx, r)
 		switch {
-		case isForbidden(err):
-			s.logMissingPermission("events", "", r.namespace, "list",
+		case apiclient.IsForbidden(err):
+			s.permissions.ReportMissing("events", "", r.namespace, "list",
 				"the reason why a StatefulSet gets no pods is not reported")
 			reason = fmt.Sprintf("no pod was created, and the scaler has no permission to read why; add to its Role: "+
 				`{apiGroups: [""], resources: [events], verbs: [list]}, or see kubectl -n %s describe statefulset %s`,
@@ -106,7 +107,7 @@ func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
 		case err != nil:
 			continue
 		default:
-			s.clearMissingPermission("events", r.namespace)
+			s.permissions.Clear("events", r.namespace)
 		}
 		s.mu.Lock()
 		if s.cluster.podCreateErrors[r] != reason {
@@ -171,13 +172,13 @@ func currentPodWarning(events []corev1.Event) (text string) {
 
 // fetchEvents returns the Events of an object that match filter, oldest first.
 func (d *Driver) fetchEvents(ctx context.Context, r workloadRef, filter fields.Set) ([]corev1.Event, error) {
-	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 	defer cancel()
 	var events corev1.EventList
 	selector := fields.Set{"involvedObject.kind": r.kind, "involvedObject.name": r.name}
 	maps.Copy(selector, filter)
-	err := d.client.core.Get().Namespace(r.namespace).Resource("events").
-		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, parameterCodec()).Do(ctx).Into(&events)
+	err := d.client.Core.Get().Namespace(r.namespace).Resource("events").
+		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, apiclient.ParameterCodec()).Do(ctx).Into(&events)
 	if err != nil {
 		return nil, fmt.Errorf("list the events of %s %s: %w", r.kind, r.name, err)
 	}

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
@@ -101,8 +102,8 @@ func (c *lineCounter) Write(p []byte) (int, error) {
 }
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
-	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(
-		"log").VersionedParams(options, parameterCodec()).Stream(ctx)
+	stream, err := d.jobClient.Core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(
+		"log").VersionedParams(options, apiclient.ParameterCodec()).Stream(ctx)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -21,6 +22,7 @@ func offlineDriver() *Driver {
 	d := &Driver{
 		log:                 slog.New(slog.DiscardHandler),
 		cluster:             newClusterCache("ns"),
+		permissions:         apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
 		publishedWorkloads:  map[workloadRef]bool{},
 		sleepRecords:        sleepRecords{},
 		sleepRecordsChanged: notify.NewSignal(),
@@ -199,7 +201,7 @@ func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 	}{
 		"undone repeatedly by a Kubernetes operator": {"redis-operator", 2, minResetsForWarning, true},
 		"undone too rarely for a warning":            {"redis-operator", 2, minResetsForWarning - 1, false},
-		"scaled up again by another SlimFaas scaler": {userAgent, 2, 20, false},
+		"scaled up again by another SlimFaas scaler": {apiclient.UserAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
 		d.cacheAndPublish(testDeployment("web", 0, c.replicas, nil))

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -34,7 +35,11 @@ var _ orchestrator.ServiceRouter = (*Driver)(nil)
 // watched, so that a slice keeps its port reserved even where the scaler may no longer delete it.
 func (d *Driver) sliceResource(namespace string) watchedResource {
 	return watchedResource{
-		resourceClient:    resourceClient{client: d.client.discovery, resource: resourceSlices, namespace: namespace},
+		ResourceClient: apiclient.ResourceClient{
+			Client:    d.client.Discovery,
+			Resource:  resourceSlices,
+			Namespace: namespace,
+		},
 		group:             discoveryv1.GroupName,
 		impactIfForbidden: "Services are not routed through the edges",
 		exampleObject:     &discoveryv1.EndpointSlice{},
@@ -154,7 +159,7 @@ func (d *Driver) writeSlices(
 }
 
 func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
-	api := d.sliceClient.discovery
+	api := d.sliceClient.Discovery
 	var request *rest.Request
 	switch {
 	case w.leftovers != nil:
@@ -177,22 +182,22 @@ func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
 // describeFailure returns the reason and remedy for users, and when to try again.
 func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
 	failure := sliceFailure{service: w.service, reason: "updating its endpoints failed: " + err.Error()}
-	if isForbidden(err) || apierrors.IsInvalid(err) {
+	if apiclient.IsForbidden(err) || apierrors.IsInvalid(err) {
 		failure.retryAt = time.Now().Add(refusedWriteDelay)
 	}
 	switch namespace := w.name.namespace; {
 	case isDeniedByRBAC(err, resourceSlices):
 		failure.deniedResource = resourceSlices
-		d.logMissingPermission(resourceSlices, discoveryv1.GroupName, namespace, "create, update, delete",
+		d.permissions.ReportMissing(resourceSlices, discoveryv1.GroupName, namespace, "create, update, delete",
 			"Services in this namespace are not routed through the edges")
 		failure.reason = fmt.Sprintf("the scaler has no permission to write EndpointSlices in namespace %[1]s; "+
 			"with Helm, add %[1]s to routedServices.namespaces or bind the ClusterRole slimfaas-services.%[2]s there; "+
 			"with kustomize, run `kubectl create rolebinding "+
 			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler`",
-			namespace, d.ownNamespace)
+			namespace, d.scope.Own)
 	case isDeniedByRBAC(err, resourceEndpoints):
 		failure.deniedResource = resourceEndpoints
-		d.logMissingPermission(resourceEndpoints, "", namespace, "get, delete",
+		d.permissions.ReportMissing(resourceEndpoints, "", namespace, "get, delete",
 			"functions stay awake after their Service has lost its selector")
 		failure.reason = "the scaler has no permission to delete its old Endpoints, so its function stays awake; " +
 			"apply the role slimfaas-services of this release"
@@ -209,13 +214,14 @@ func isDeniedByRBAC(err error, resource string) bool {
 // clearResolvedDenials forgets the missing permissions that have been granted or are no longer needed, as in a
 // namespace that was deleted.
 func (d *Driver) clearResolvedDenials(previous, current map[objectName]sliceFailure) {
-	isDenied := map[string]bool{}
+	type denial struct{ resource, namespace string }
+	isStillDenied := map[denial]bool{}
 	for name, failure := range current {
-		isDenied[permissionKey(failure.deniedResource, name.namespace)] = true
+		isStillDenied[denial{failure.deniedResource, name.namespace}] = true
 	}
 	for name, failure := range previous {
-		if !isDenied[permissionKey(failure.deniedResource, name.namespace)] {
-			d.clearMissingPermission(failure.deniedResource, name.namespace)
+		if !isStillDenied[denial{failure.deniedResource, name.namespace}] {
+			d.permissions.Clear(failure.deniedResource, name.namespace)
 		}
 	}
 }

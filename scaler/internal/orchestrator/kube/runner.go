@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
@@ -40,21 +41,21 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	if !ok {
 		return wrapErr(fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, request.Job))
 	}
-	kubeJob, err := buildJob(definition.template, definition.Configuration, request, d.ownNamespace)
+	kubeJob, err := buildJob(definition.template, definition.Configuration, request, d.scope.Own)
 	if err != nil {
 		return wrapErr(err)
 	}
 	if request.PriorAttempts > 0 {
 		kubeJob.Labels[labelPriorAttempts] = strconv.Itoa(request.PriorAttempts)
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
-	err = d.jobClient.batch.Post().Namespace(definition.Namespace).Resource("jobs").Param("fieldManager",
-		userAgent).Body(kubeJob).Do(ctx).Error()
+	err = d.jobClient.Batch.Post().Namespace(definition.Namespace).Resource("jobs").Param("fieldManager",
+		apiclient.UserAgent).Body(kubeJob).Do(ctx).Error()
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return wrapErr(d.classifyStartError(err, definition.Namespace))
 	}
-	d.clearMissingPermission("jobs", definition.Namespace)
+	d.permissions.Clear("jobs", definition.Namespace)
 	s.waitForJobInCache(ctx, request.Name)
 	return nil
 }
@@ -94,9 +95,9 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
-	case isForbidden(err) && isRBACDenial(err.Error()):
-		d.logMissingPermission("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
-	case isDenied(err):
+	case apiclient.IsForbidden(err) && isRBACDenial(err.Error()):
+		d.permissions.ReportMissing("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
+	case apiclient.IsDenied(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", orchestrator.ErrRetryLater, err)
@@ -106,7 +107,7 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 // and not from an admission webhook, whose arbitrary text follows `denied the request`.
 func isRBACDenial(message string) bool {
 	_, afterUser, found := strings.Cut(message, `User "`)
-	return found && strings.Contains(afterUser, `" cannot `) && !isWebhookDenial(message)
+	return found && strings.Contains(afterUser, `" cannot `) && !apiclient.IsWebhookDenial(message)
 }
 
 // DeleteRun implements orchestrator.Runner. It deletes a run's Job with foreground propagation, so that the
@@ -125,17 +126,17 @@ func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error
 		return wrapErr(err)
 	}
 	d.keepLastOutput(ctx, j, pods)
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	options := &metav1.DeleteOptions{
 		PropagationPolicy: new(metav1.DeletePropagationForeground),
 		Preconditions:     &metav1.Preconditions{UID: &j.UID},
 	}
-	err = d.jobClient.batch.Delete().Namespace(j.Namespace).Resource("jobs").Name(name).Body(options).Do(ctx).Error()
+	err = d.jobClient.Batch.Delete().Namespace(j.Namespace).Resource("jobs").Name(name).Body(options).Do(ctx).Error()
 	switch {
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
 		return nil
-	case isForbidden(err):
+	case apiclient.IsForbidden(err):
 		return wrapErr(fmt.Errorf("%w: %w", orchestrator.ErrRefused, err))
 	}
 	return wrapErr(fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err))
@@ -189,7 +190,7 @@ func (d *Driver) copyLogAndMapErrors(
 		return nil
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("read the output of %s: %w: its pod is gone", runOrFunction, orchestrator.ErrNotFound)
-	case isForbidden(err):
+	case apiclient.IsForbidden(err):
 		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s",
 			runOrFunction, orchestrator.ErrRefused, namespace, outputPermission)
 	}

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
@@ -94,7 +95,7 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 		}
 		lacksPermission := errors.As(err, new(*orchestrator.JobsUnavailableError))
 		// An API server that has just started briefly forbids everything.
-		if lacksPermission && time.Since(lastSyncedEndedAt) < forbiddenGracePeriod {
+		if lacksPermission && time.Since(lastSyncedEndedAt) < apiclient.ForbiddenGracePeriod {
 			lacksPermission, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
 		}
 		sink.RunWatchLost(err)
@@ -106,12 +107,7 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 			continue
 		}
 		d.log.Warn("job watch ended, restarting it", "err", err)
-		if time.Since(startedAt) < minHealthyWatchDuration {
-			if err := sleepWithJitter(ctx); err != nil {
-				return err
-			}
-		}
-		if err := d.waitForAPIServer(ctx); err != nil {
+		if err := d.client.WaitToReconnect(ctx, startedAt); err != nil {
 			return err
 		}
 	}
@@ -119,17 +115,32 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 
 // jobResources returns the resources to watch for jobs in a namespace. Pods need no additional permission,
 // because the scaler already watches pods for functions.
-func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods resourceClient) {
-	ownRunsSelector := labelInstallation + "=" + d.ownNamespace
-	return resourceClient{client: d.jobClient.batch, resource: "cronjobs", namespace: namespace},
-		resourceClient{client: d.jobClient.batch, resource: "jobs", namespace: namespace, selector: ownRunsSelector},
-		resourceClient{client: d.jobClient.core, resource: "pods", namespace: namespace, selector: ownRunsSelector}
+func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods apiclient.ResourceClient) {
+	ownRunsSelector := labelInstallation + "=" + d.scope.Own
+	cronJobs = apiclient.ResourceClient{
+		Client:    d.jobClient.Batch,
+		Resource:  "cronjobs",
+		Namespace: namespace,
+	}
+	jobs = apiclient.ResourceClient{
+		Client:    d.jobClient.Batch,
+		Resource:  "jobs",
+		Namespace: namespace,
+		Selector:  ownRunsSelector,
+	}
+	pods = apiclient.ResourceClient{
+		Client:    d.jobClient.Core,
+		Resource:  "pods",
+		Namespace: namespace,
+		Selector:  ownRunsSelector,
+	}
+	return cronJobs, jobs, pods
 }
 
 // jobNamespaces splits the watched namespaces by whether the scaler may run jobs in them. A scaler that
 // watches all namespaces but has no cluster-wide permission for jobs falls back to its own namespace.
 func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, err error) {
-	for _, namespace := range d.namespaces {
+	for _, namespace := range d.scope.Watched {
 		ok, err := d.canRunJobsIn(ctx, namespace)
 		switch {
 		case err != nil:
@@ -140,13 +151,13 @@ func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, e
 			denied = append(denied, namespace)
 		}
 	}
-	if len(allowed) == 0 && d.namespaces[0] == "" {
-		ok, err := d.canRunJobsIn(ctx, d.ownNamespace)
+	if len(allowed) == 0 && d.scope.WatchesAll() {
+		ok, err := d.canRunJobsIn(ctx, d.scope.Own)
 		if err != nil {
 			return nil, nil, err
 		}
 		if ok {
-			allowed = []string{d.ownNamespace}
+			allowed = []string{d.scope.Own}
 		}
 	}
 	return allowed, denied, nil
@@ -154,13 +165,13 @@ func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, e
 
 func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, error) {
 	cronJobs, jobs, pods := d.jobResources(namespace)
-	for _, resource := range []resourceClient{cronJobs, jobs, pods} {
-		err := d.checkListPermission(ctx, resource)
-		if isForbidden(err) {
+	for _, resource := range []apiclient.ResourceClient{cronJobs, jobs, pods} {
+		err := resource.CheckListPermission(ctx)
+		if apiclient.IsForbidden(err) {
 			return false, nil
 		}
 		if err != nil {
-			return false, fmt.Errorf("list %s: %w: %w", resource.resource, orchestrator.ErrUnreachable, err)
+			return false, fmt.Errorf("list %s: %w: %w", resource.Resource, orchestrator.ErrUnreachable, err)
 		}
 	}
 	return true, nil
@@ -168,7 +179,7 @@ func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, erro
 
 // waitForJobPermission waits until jobs may be run in some namespace. It returns false if ctx is done first.
 func (d *Driver) waitForJobPermission(ctx context.Context) bool {
-	for notify.Sleep(ctx, d.permissionPollInterval) {
+	for notify.Sleep(ctx, d.permissions.PollInterval) {
 		if allowed, _, err := d.jobNamespaces(ctx); err == nil && len(allowed) > 0 {
 			return true
 		}
@@ -220,13 +231,13 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	if err != nil {
 		return false, err
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, apiclient.SyncTimeout)
 	defer cancel()
 	if !cache.WaitForCacheSync(timeoutCtx.Done(), syncChecks...) {
 		if cause := context.Cause(ctx); cause != nil {
 			return false, cause
 		}
-		return false, fmt.Errorf("list jobs: timed out after %s", syncTimeout)
+		return false, fmt.Errorf("list jobs: timed out after %s", apiclient.SyncTimeout)
 	}
 	s.publishSnapshot()
 	defer s.stopPublishing()
@@ -235,9 +246,9 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them",
 			jobPermissions)
 		wg.Go(func() {
-			for notify.Sleep(ctx, d.permissionPollInterval) {
+			for notify.Sleep(ctx, d.permissions.PollInterval) {
 				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
-					abort(errPermissionGranted)
+					abort(apiclient.ErrPermissionGranted)
 				}
 			}
 		})
@@ -252,21 +263,41 @@ func (s *jobWatchSession) startInformers(
 	for _, namespace := range namespaces {
 		cronJobs, jobs, pods := s.jobResources(namespace)
 		for _, resource := range []struct {
-			informerSpec
+			apiclient.InformerSpec
 			put    func(any)
 			remove func(namespace, name string)
 		}{
-			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) {
-				s.putCronJob(o.(*batchv1.CronJob))
-			}, s.removeCronJob},
-			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putKubeJob(o.(*batchv1.Job)) }, s.removeKubeJob},
-			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) {
-				s.putPod(o.(*corev1.Pod), false)
-			}, func(namespace, name string) {
-				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
-			}},
+			{
+				apiclient.InformerSpec{
+					ResourceClient: cronJobs,
+					ExampleObject:  &batchv1.CronJob{},
+					Trim:           trimCronJob,
+				},
+				func(o any) { s.putCronJob(o.(*batchv1.CronJob)) },
+				s.removeCronJob,
+			},
+			{
+				apiclient.InformerSpec{
+					ResourceClient: jobs,
+					ExampleObject:  &batchv1.Job{},
+					Trim:           trimJob,
+				},
+				func(o any) { s.putKubeJob(o.(*batchv1.Job)) },
+				s.removeKubeJob,
+			},
+			{
+				apiclient.InformerSpec{
+					ResourceClient: pods,
+					ExampleObject:  &corev1.Pod{},
+					Trim:           trimPod,
+				},
+				func(o any) { s.putPod(o.(*corev1.Pod), false) },
+				func(namespace, name string) {
+					s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
+				},
+			},
 		} {
-			hasSynced, err := s.startInformer(ctx, wg, resource.informerSpec, abort, resource.put, resource.remove)
+			hasSynced, err := s.informers.Start(ctx, wg, resource.InformerSpec, abort, resource.put, resource.remove)
 			if err != nil {
 				return nil, err
 			}
@@ -469,10 +500,10 @@ func (s *jobWatchSession) putPod(pod *corev1.Pod, deleted bool) {
 
 // fetchOutput reads and caches the output of an attempt, and then publishes its run.
 func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest) {
-	timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	text, err := s.readOutputTail(timeoutCtx, request)
-	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Sleep(timeoutCtx, reconnectInterval) {
+	for err != nil && !apiclient.IsForbidden(err) && !apierrors.IsNotFound(err) && notify.Sleep(timeoutCtx, apiclient.ReconnectInterval) {
 		text, err = s.readOutputTail(timeoutCtx, request)
 	}
 	if ctx.Err() != nil {
@@ -480,7 +511,7 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 	}
 	missingReason := ""
 	switch {
-	case isForbidden(err):
+	case apiclient.IsForbidden(err):
 		missingReason = "the scaler has no permission to read its output: add to its Role " + outputPermission
 	case apierrors.IsNotFound(err):
 		missingReason = "its pod was deleted before its output was read"
@@ -507,7 +538,7 @@ func (s *jobWatchSession) pollPendingRuns(ctx context.Context) {
 				fetch = s.fetchPodCreateError
 			}
 			text, err := fetch(ctx, r)
-			if isForbidden(err) && r.kind == kindJob {
+			if apiclient.IsForbidden(err) && r.kind == kindJob {
 				text = `no pod was created, and the scaler has no permission to read why; add to its Role: {apiGroups: [""], ` +
 					"resources: [events], verbs: [list]}"
 			}

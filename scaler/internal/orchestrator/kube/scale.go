@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 // maxScaleAttempts limits how often a scale request is sent when it conflicts with updates of the object's
@@ -47,7 +48,7 @@ func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
 	if o.replicas > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	current, err := d.fetchObject(ctx, o.workloadRef)
 	if err != nil {
@@ -107,7 +108,7 @@ func (d *Driver) setReplicas(
 		orchestrator.Workload, *workloadObject,
 	) int,
 ) (orchestrator.ScaleResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
 		w, o, err := d.lookupFunction(function)
@@ -133,7 +134,7 @@ func (d *Driver) setReplicas(
 		resourceVersion, err := d.patchScale(ctx, o, replicas)
 		switch {
 		case err == nil:
-			d.clearMissingPermission(resourceName(o.kind)+"/scale", o.namespace)
+			d.permissions.Clear(resourceName(o.kind)+"/scale", o.namespace)
 			scaled := d.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
 				d.rememberScaledToZero(o)
@@ -177,9 +178,9 @@ func (d *Driver) patchScale(ctx context.Context, o *workloadObject, replicas int
 	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
 	var scale autoscalingv1.Scale
-	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
+	err = d.client.Apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
 		o.name).SubResource("scale").
-		Param("fieldManager", userAgent).Body(body).Do(ctx).Into(&scale)
+		Param("fieldManager", apiclient.UserAgent).Body(body).Do(ctx).Into(&scale)
 	return scale.ResourceVersion, err
 }
 
@@ -187,13 +188,13 @@ func (d *Driver) patchScale(ctx context.Context, o *workloadObject, replicas int
 func (d *Driver) fetchObject(ctx context.Context, r workloadRef) (*workloadObject, error) {
 	if r.kind == kindStatefulSet {
 		var sts appsv1.StatefulSet
-		if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &sts); err != nil {
+		if err := apiclient.Get(ctx, d.client.Apps, r.namespace, resourceName(r.kind), r.name, &sts); err != nil {
 			return nil, err
 		}
 		return objectFromStatefulSet(&sts), nil
 	}
 	var workload appsv1.Deployment
-	if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
+	if err := apiclient.Get(ctx, d.client.Apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
 		return nil, err
 	}
 	return objectFromDeployment(&workload), nil

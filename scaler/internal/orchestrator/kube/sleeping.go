@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -109,7 +110,7 @@ func (d *Driver) restoreWorkloads(
 			postponed = true
 			continue
 		}
-		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		requestCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 		resourceVersion, patchErr := d.patchScale(requestCtx, o, replicas)
 		cancel()
 		if apierrors.IsConflict(patchErr) {
@@ -154,10 +155,10 @@ func (d *Driver) sweepSleepRecords() map[*workloadObject]int {
 
 // loadSleepRecords adds the stored records to those in memory, and returns the stored ones.
 func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	var configMap corev1.ConfigMap
-	err := d.client.get(ctx, d.client.core, d.ownNamespace, "configmaps", sleepingConfigMap, &configMap)
+	err := apiclient.Get(ctx, d.client.Core, d.scope.Own, "configmaps", sleepingConfigMap, &configMap)
 	if err != nil {
 		return nil, fmt.Errorf("read ConfigMap %s: %w", sleepingConfigMap, err)
 	}
@@ -207,11 +208,11 @@ func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sle
 	if err != nil {
 		return stored, fmt.Errorf("encode a patch: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 	defer cancel()
-	err = d.client.core.Patch(types.MergePatchType).Namespace(d.ownNamespace).Resource("configmaps").Name(
+	err = d.client.Core.Patch(types.MergePatchType).Namespace(d.scope.Own).Resource("configmaps").Name(
 		sleepingConfigMap).
-		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
+		Param("fieldManager", apiclient.UserAgent).Body(body).Do(ctx).Error()
 	if err != nil {
 		return stored, fmt.Errorf("write ConfigMap %s: %w", sleepingConfigMap, err)
 	}

@@ -1,12 +1,11 @@
 package kube
 
 import (
-	"fmt"
-
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -33,7 +32,7 @@ func trimDeployment(object any) (any, error) {
 		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
 		return d, nil
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }
 
 // trimDeploymentConditions keeps only ReplicaFailure, which explains why pods cannot be created. The other
@@ -60,7 +59,7 @@ func trimStatefulSet(object any) (any, error) {
 		trimWorkloadMeta(&s.ObjectMeta, s.Spec.Template.Annotations)
 		return s, nil
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }
 
 func trimTemplate(t *corev1.PodTemplateSpec) corev1.PodTemplateSpec {
@@ -71,7 +70,7 @@ func trimTemplate(t *corev1.PodTemplateSpec) corev1.PodTemplateSpec {
 	if len(containers) > 0 {
 		containers[0].Ports = namedPorts(&t.Spec) // which container has a port does not matter
 	}
-	annotations := relevantAnnotations(nil, t.Annotations)
+	annotations := apiclient.RelevantAnnotations(nil, t.Annotations)
 	annotations[templateHashKey] = templateHash(t)
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{Annotations: annotations, Labels: t.Labels},
@@ -90,8 +89,14 @@ func trimService(object any) (any, error) {
 			SessionAffinity: s.Spec.SessionAffinity,
 		}
 		s.Status = corev1.ServiceStatus{}
+		var annotations map[string]string
+		if target, ok := s.Annotations[function.AnnotationTargetFunction]; ok {
+			annotations = map[string]string{function.AnnotationTargetFunction: target}
+		}
+		s.Labels = nil
+		s.Annotations = annotations
 	}
-	return trimMeta(object)
+	return apiclient.TrimMeta(object)
 }
 
 func trimPod(object any) (any, error) {
@@ -153,7 +158,12 @@ func trimPod(object any) (any, error) {
 	} else {
 		p.Labels = nil
 	}
-	return trimMeta(object)
+	if function.IsFunction(p.Annotations) {
+		p.Annotations = functionPodAnnotations
+	} else {
+		p.Annotations = nil
+	}
+	return apiclient.TrimMeta(object)
 }
 
 // isSidecar reports whether an init container keeps running beside the main containers.
@@ -202,31 +212,3 @@ func trimContainerStatuses(statuses []corev1.ContainerStatus) []corev1.Container
 // functionPodAnnotations replaces the annotations of every pod that is annotated as a function, so that all
 // of them share one map. It is never changed.
 var functionPodAnnotations = map[string]string{function.AnnotationFunction: "true"}
-
-// trimMeta drops an object's managed fields, and the unused metadata of pods and Services.
-func trimMeta(object any) (any, error) {
-	meta, ok := object.(metav1.Object)
-	if !ok {
-		return object, nil // an informer's tombstone
-	}
-	meta.SetManagedFields(nil)
-	switch object.(type) {
-	case *corev1.Pod:
-		var annotations map[string]string
-		if function.IsFunction(meta.GetAnnotations()) {
-			annotations = functionPodAnnotations
-		}
-		meta.SetAnnotations(annotations)
-	case *corev1.Service:
-		var annotations map[string]string
-		if target, ok := meta.GetAnnotations()[function.AnnotationTargetFunction]; ok {
-			annotations = map[string]string{function.AnnotationTargetFunction: target}
-		}
-		meta.SetLabels(nil)
-		meta.SetAnnotations(annotations)
-	}
-	if meta.GetName() == "" {
-		return nil, fmt.Errorf("an object without a name: %T", object)
-	}
-	return object, nil
-}

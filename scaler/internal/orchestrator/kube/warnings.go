@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -82,10 +83,10 @@ func lastAppliedHasReplicas(annotations map[string]string) bool {
 // trimWorkloadMeta drops a workload's metadata, except for the annotations that concern SlimFaas. If the
 // workload is a function, it also keeps what readReplicasOwnership needs.
 func trimWorkloadMeta(meta *metav1.ObjectMeta, templateAnnotations map[string]string) {
-	annotations, managedFields := relevantAnnotations(meta.Annotations, nil), meta.ManagedFields
+	annotations, managedFields := apiclient.RelevantAnnotations(meta.Annotations, nil), meta.ManagedFields
 	meta.Labels = nil
 	meta.ManagedFields = nil
-	if function.IsFunction(relevantAnnotations(annotations, templateAnnotations)) {
+	if function.IsFunction(apiclient.RelevantAnnotations(annotations, templateAnnotations)) {
 		meta.ManagedFields = replicasFieldOwners(managedFields)
 		if isAppliedByArgoCD(managedFields) {
 			meta.ManagedFields = append(meta.ManagedFields, metav1.ManagedFieldsEntry{Manager: argoCDManager})
@@ -135,7 +136,7 @@ func (cluster *clusterCache) recordReplicaChange(old, o *workloadObject) {
 func (cluster *clusterCache) attributeChangeToScaler(r workloadRef, generation int64) {
 	for i := range cluster.replicaChanges[r] {
 		if change := &cluster.replicaChanges[r][i]; change.generation == generation {
-			change.manager = userAgent
+			change.manager = apiclient.UserAgent
 		}
 	}
 }
@@ -144,7 +145,7 @@ func (cluster *clusterCache) attributeChangeToScaler(r workloadRef, generation i
 func countResets(changes []replicaChange, now time.Time) (resetCount int, lastReset replicaChange) {
 	for i := 1; i < len(changes); i++ {
 		earlier, later := changes[i-1], changes[i]
-		if earlier.manager == userAgent && later.manager != userAgent && later.newReplicas == earlier.oldReplicas &&
+		if earlier.manager == apiclient.UserAgent && later.manager != apiclient.UserAgent && later.newReplicas == earlier.oldReplicas &&
 			now.Sub(later.observedAt) < resetWindow {
 			resetCount++
 			lastReset = later

@@ -2,39 +2,15 @@ package kube
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
-
-const (
-	// reconnectInterval is the mean time between attempts to reach an unresponsive API server.
-	reconnectInterval = time.Second
-	// minHealthyWatchDuration is how long a watchSession must have lasted to be restarted without a delay.
-	minHealthyWatchDuration = 10 * time.Second
-	// shortRequestTimeout bounds pings, permission checks and other auxiliary requests.
-	shortRequestTimeout = 3 * time.Second
-	// syncTimeout bounds the initial listing of all resources.
-	syncTimeout = time.Minute
-	// forbiddenGracePeriod is how long a previously readable namespace must stay forbidden before it is skipped.
-	forbiddenGracePeriod = 30 * time.Second
-	// defaultPermissionPollInterval is the time between checks of whether a missing permission has been
-	// granted.
-	defaultPermissionPollInterval = 30 * time.Second
-)
-
-// errPermissionGranted ends a watchSession so that the next one can use a newly granted permission.
-var errPermissionGranted = errors.New("a missing permission was granted")
 
 // Watch implements orchestrator.Orchestrator. After a watch fails, it lists everything again, so no change is
 // missed. The API server's routine closing of a watch after some minutes is not a failure.
@@ -50,39 +26,7 @@ func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 		}
 		sink.WatchLost(err)
 		d.log.Warn("API server watch ended, restarting it", "err", err)
-		if time.Since(startedAt) < minHealthyWatchDuration { // it was probably refused, and an immediate retry would be too
-			if err := sleepWithJitter(ctx); err != nil {
-				return err
-			}
-		}
-		if err := d.waitForAPIServer(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// sleepWithJitter waits for reconnectInterval ± 50 %, or until ctx is done.
-func sleepWithJitter(ctx context.Context) error {
-	timer := time.NewTimer(reconnectInterval/2 + rand.N(reconnectInterval))
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
-}
-
-// waitForAPIServer waits until the API server responds.
-func (d *Driver) waitForAPIServer(ctx context.Context) error {
-	for {
-		pingCtx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
-		err := d.client.ping(pingCtx)
-		cancel()
-		if err == nil {
-			return nil
-		}
-		if err := sleepWithJitter(ctx); err != nil {
+		if err := d.client.WaitToReconnect(ctx, startedAt); err != nil {
 			return err
 		}
 	}
@@ -114,9 +58,9 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 		components:           map[string]orchestrator.Component{},
 		isPollingCreateError: map[workloadRef]bool{},
 	}
-	s.sessionCache = newClusterCache(d.singleNamespace())
+	s.sessionCache = newClusterCache(d.scope.Single())
 	s.sessionCache.routing.portRange = d.servicePorts
-	s.sessionCache.routing.ownNamespace = d.ownNamespace
+	s.sessionCache.routing.ownNamespace = d.scope.Own
 	s.sessionCache.onMisannotated = func(r workloadRef, why string) {
 		d.log.Warn("workload is not a function", "workload", r.key(), "reason", why)
 	}
@@ -129,13 +73,13 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 	if err != nil {
 		return err
 	}
-	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+	syncCtx, cancel := context.WithTimeout(ctx, apiclient.SyncTimeout)
 	defer cancel()
 	if !cache.WaitForCacheSync(syncCtx.Done(), syncChecks...) {
 		if cause := context.Cause(ctx); cause != nil {
 			return cause
 		}
-		return fmt.Errorf("list workloads: timed out after %s", syncTimeout)
+		return fmt.Errorf("list workloads: timed out after %s", apiclient.SyncTimeout)
 	}
 	s.publishSnapshot()
 	defer s.stopPublishing()
@@ -200,30 +144,35 @@ func (s *watchSession) startInformers(
 ) (syncChecks []cache.InformerSynced, missingPermissions []permissionCheck, err error) {
 	skippedNamespaces := map[string]bool{}
 	for _, r := range s.watchedResources() {
-		if skippedNamespaces[r.namespace] && !r.isRequired && r.selector == "" {
+		if skippedNamespaces[r.Namespace] && !r.isRequired && r.Selector == "" {
 			continue
 		}
-		switch err := s.checkReadPermission(ctx, r); {
-		case isForbidden(err) && r.isRequired && !s.trySkipNamespace(r.namespace, len(skippedNamespaces)+1):
+		switch err := r.checkReadPermission(ctx); {
+		case apiclient.IsForbidden(err) && r.isRequired && !s.trySkipNamespace(r.Namespace, len(skippedNamespaces)+1):
 			s.logWatchForbidden(r)
-			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrRefused, err)
-		case isForbidden(err):
-			skippedNamespaces[r.namespace] = skippedNamespaces[r.namespace] || r.isRequired
+			return nil, nil, fmt.Errorf("list %s: %w: %w", r.Resource, orchestrator.ErrRefused, err)
+		case apiclient.IsForbidden(err):
+			skippedNamespaces[r.Namespace] = skippedNamespaces[r.Namespace] || r.isRequired
 			s.logWatchForbidden(r)
 			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
-				return s.checkReadPermission(ctx, r)
+				return r.checkReadPermission(ctx)
 			})
 			if r.onForbidden != nil {
-				r.onForbidden(s, r.namespace)
+				r.onForbidden(s, r.Namespace)
 			}
 			continue
 		case err != nil:
-			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrUnreachable, err)
+			return nil, nil, fmt.Errorf("list %s: %w: %w", r.Resource, orchestrator.ErrUnreachable, err)
 		case r.isRequired:
-			s.forbiddenSince[r.namespace] = time.Time{}
+			s.forbiddenSince[r.Namespace] = time.Time{}
 		}
-		s.clearMissingPermission(r.resource, r.namespace)
-		hasSynced, err := s.startInformer(ctx, wg, informerSpec{r.resourceClient, r.exampleObject, r.trim}, s.abort,
+		s.permissions.Clear(r.Resource, r.Namespace)
+		spec := apiclient.InformerSpec{
+			ResourceClient: r.ResourceClient,
+			ExampleObject:  r.exampleObject,
+			Trim:           r.trim,
+		}
+		hasSynced, err := s.informers.Start(ctx, wg, spec, s.abort,
 			func(o any) { s.applyChange(func() []workloadRef { return r.put(s, o) }) },
 			func(namespace, name string) {
 				s.applyChange(func() []workloadRef { return r.remove(s, namespace, name) })
@@ -233,7 +182,7 @@ func (s *watchSession) startInformers(
 		}
 		syncChecks = append(syncChecks, hasSynced)
 	}
-	for _, ns := range s.namespaces {
+	for _, ns := range s.scope.Watched {
 		if !skippedNamespaces[ns] && s.checkPodPatchPermission(ctx, ns) != nil {
 			s.sessionCache.podPatchForbidden[ns] = true
 			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
@@ -246,10 +195,10 @@ func (s *watchSession) startInformers(
 
 // trySkipNamespace reports whether the session may continue without a forbidden namespace. At least one
 // namespace must remain; skipCount includes this one. A previously readable namespace is skipped only after
-// forbiddenGracePeriod, because an API server that has just started briefly forbids everything. The first attempt
+// apiclient.ForbiddenGracePeriod, because an API server that has just started briefly forbids everything. The first attempt
 // starts that period.
 func (s *watchSession) trySkipNamespace(namespace string, skipCount int) bool {
-	if skipCount >= len(s.namespaces) {
+	if skipCount >= len(s.scope.Watched) {
 		return false
 	}
 	forbiddenSince, wasReadable := s.forbiddenSince[namespace]
@@ -260,39 +209,22 @@ func (s *watchSession) trySkipNamespace(namespace string, skipCount int) bool {
 		s.forbiddenSince[namespace] = time.Now()
 		return false
 	}
-	return time.Since(forbiddenSince) > forbiddenGracePeriod
-}
-
-// checkListPermission lists a single object, which is the cheapest test of the list permission.
-func (d *Driver) checkListPermission(ctx context.Context, r resourceClient) error {
-	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
-	defer cancel()
-	_, err := r.list(ctx, metav1.ListOptions{Limit: 1})
-	return err
+	return time.Since(forbiddenSince) > apiclient.ForbiddenGracePeriod
 }
 
 // checkReadPermission tests the permission to list a resource. For an optional one it also tests the permission to
 // watch, because a refused watch would end the session.
-func (d *Driver) checkReadPermission(ctx context.Context, r watchedResource) error {
-	if err := d.checkListPermission(ctx, r.resourceClient); err != nil || r.isRequired {
+func (r watchedResource) checkReadPermission(ctx context.Context) error {
+	if err := r.CheckListPermission(ctx); err != nil || r.isRequired {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
-	defer cancel()
-	events, err := r.watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=slimfaas-permission-check"})
-	switch {
-	case err == nil:
-		events.Stop()
-	case isForbidden(err):
-		return err
-	}
-	return nil // the informer deals with any other failure
+	return r.CheckWatchPermission(ctx)
 }
 
 // pollPermissions ends the session as soon as one of the missing permissions is granted, so that it is
 // restarted.
 func (s *watchSession) pollPermissions(ctx context.Context, missingPermissions []permissionCheck) {
-	ticker := time.NewTicker(s.permissionPollInterval)
+	ticker := time.NewTicker(s.permissions.PollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -302,97 +234,10 @@ func (s *watchSession) pollPermissions(ctx context.Context, missingPermissions [
 		}
 		for _, check := range missingPermissions {
 			if check(ctx) == nil {
-				s.abort(errPermissionGranted)
+				s.abort(apiclient.ErrPermissionGranted)
 				return
 			}
 		}
-	}
-}
-
-// informerSpec describes what an informer watches, and how objects are trimmed before they are cached.
-type informerSpec struct {
-	resourceClient
-	exampleObject runtime.Object
-	trim          cache.TransformFunc
-}
-
-// startInformer starts an informer that runs until ctx is done. put and remove are called from a single
-// goroutine.
-func (d *Driver) startInformer(
-	ctx context.Context, wg *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc,
-	put func(any), remove func(
-		namespace, name string,
-	),
-) (cache.InformerSynced, error) {
-	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.exampleObject, 0,
-		cache.Indexers{})
-	if err := informer.SetTransform(spec.trim); err != nil {
-		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
-	}
-	registration, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    put,
-		UpdateFunc: func(_, o any) { put(o) },
-		DeleteFunc: func(o any) {
-			if tombstone, isTombstone := o.(cache.DeletedFinalStateUnknown); isTombstone {
-				o = tombstone.Obj
-			}
-			if deleted, ok := o.(metav1.Object); ok {
-				remove(deleted.GetNamespace(), deleted.GetName())
-			}
-		},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
-	}
-	wg.Go(func() { informer.RunWithContext(ctx) })
-	return registration.HasSynced, nil
-}
-
-// maxThrottleDuration is how long the API server may reject a watch with 429 before the session fails. The
-// informer retries without missing anything, whereas a full relist would add to the server's load.
-const maxThrottleDuration = 10 * time.Second
-
-// newListWatch returns a ListerWatcher that aborts the session when a request fails. The informer would retry
-// by itself, but the scaler would not know that its cache is stale.
-func (d *Driver) newListWatch(
-	ctx context.Context, r resourceClient, abort context.CancelCauseFunc,
-) cache.ListerWatcher {
-	abortOnError := func(verb string, err error) {
-		if err != nil && ctx.Err() == nil && !isRecoverableWatchError(err) {
-			abort(fmt.Errorf("%s %s: %w", verb, r.resource, err))
-		}
-	}
-	var mu sync.Mutex            // guards throttledSince
-	var throttledSince time.Time // zero unless the last watch request got a 429
-	isTolerableThrottling := func(err error) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if !apierrors.IsTooManyRequests(err) {
-			throttledSince = time.Time{}
-			return false
-		}
-		if throttledSince.IsZero() {
-			throttledSince = time.Now()
-		}
-		return time.Since(throttledSince) < maxThrottleDuration
-	}
-	return &cache.ListWatch{
-		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			d.listCount.Add(1)
-			list, err := r.list(ctx, o)
-			abortOnError("list", err)
-			return list, err
-		},
-		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			if o.SendInitialEvents != nil && *o.SendInitialEvents {
-				d.listCount.Add(1) // a streaming list
-			}
-			events, err := r.watch(ctx, o)
-			if !isTolerableThrottling(err) {
-				abortOnError("watch", err)
-			}
-			return events, err
-		},
 	}
 }
 

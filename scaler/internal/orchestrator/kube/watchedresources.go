@@ -8,11 +8,12 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
 
 // watchedResource describes how one resource type is watched in one namespace.
 type watchedResource struct {
-	resourceClient
+	apiclient.ResourceClient
 	group string
 	// isRequired means that nothing in the namespace works without this resource, which is therefore listed
 	// first. For other resources, impactIfForbidden tells the user the effect of a missing permission. It is
@@ -29,13 +30,17 @@ type watchedResource struct {
 
 // watchedResources returns the resources to watch in all namespaces.
 func (d *Driver) watchedResources() (resources []watchedResource) {
-	for _, ns := range d.namespaces {
+	for _, ns := range d.scope.Watched {
 		resources = append(resources,
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns},
-				isRequired:     true,
-				exampleObject:  &corev1.Pod{},
-				trim:           trimPod,
+				ResourceClient: apiclient.ResourceClient{
+					Client:    d.client.Core,
+					Resource:  "pods",
+					Namespace: ns,
+				},
+				isRequired:    true,
+				exampleObject: &corev1.Pod{},
+				trim:          trimPod,
 				put: func(s *watchSession, o any) []workloadRef {
 					pod := o.(*corev1.Pod)
 					return appendMissing(s.updateClaims(objectName{pod.Namespace, pod.Name}, pod), s.sessionCache.putPod(pod))
@@ -45,7 +50,11 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				},
 			},
 			watchedResource{
-				resourceClient:    resourceClient{client: d.client.apps, resource: "deployments", namespace: ns},
+				ResourceClient: apiclient.ResourceClient{
+					Client:    d.client.Apps,
+					Resource:  "deployments",
+					Namespace: ns,
+				},
 				group:             "apps",
 				impactIfForbidden: "functions that are Deployments are not seen",
 				exampleObject:     &appsv1.Deployment{},
@@ -58,7 +67,11 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				},
 			},
 			watchedResource{
-				resourceClient:    resourceClient{client: d.client.apps, resource: "statefulsets", namespace: ns},
+				ResourceClient: apiclient.ResourceClient{
+					Client:    d.client.Apps,
+					Resource:  "statefulsets",
+					Namespace: ns,
+				},
 				group:             "apps",
 				impactIfForbidden: "functions that are StatefulSets are not seen",
 				exampleObject:     &appsv1.StatefulSet{},
@@ -71,15 +84,15 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				},
 			},
 			watchedResource{
-				resourceClient: resourceClient{
-					client:    d.client.autoscaling,
-					resource:  "horizontalpodautoscalers",
-					namespace: ns,
+				ResourceClient: apiclient.ResourceClient{
+					Client:    d.client.Autoscaling,
+					Resource:  "horizontalpodautoscalers",
+					Namespace: ns,
 				},
 				group:             "autoscaling",
 				impactIfForbidden: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
 				exampleObject:     &autoscalingv2.HorizontalPodAutoscaler{},
-				trim:              trimMeta,
+				trim:              apiclient.TrimMeta,
 				put: func(s *watchSession, o any) []workloadRef {
 					h := o.(*autoscalingv2.HorizontalPodAutoscaler)
 					return s.sessionCache.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
@@ -87,7 +100,11 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				remove: func(s *watchSession, ns, name string) []workloadRef { return s.sessionCache.removeAutoscaler(ns, name) },
 			},
 			watchedResource{
-				resourceClient:    resourceClient{client: d.client.core, resource: "services", namespace: ns},
+				ResourceClient: apiclient.ResourceClient{
+					Client:    d.client.Core,
+					Resource:  "services",
+					Namespace: ns,
+				},
 				impactIfForbidden: "functions are called on the ports that their pods declare, not on those of their Services",
 				exampleObject:     &corev1.Service{},
 				trim:              trimService,
@@ -109,7 +126,7 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 	}
 	resources = append(resources, d.cronJobResources()...)
 	resources = append(resources, d.namespaceResources()...)
-	if d.ownNamespace != "" {
+	if d.scope.Own != "" {
 		resources = append(resources, d.ownPodsResource())
 	}
 	return resources
@@ -121,11 +138,11 @@ const ownPodsSelector = "app.kubernetes.io/part-of=slimfaas"
 // ownPodsResource returns the resource for the pods of SlimFaas itself.
 func (d *Driver) ownPodsResource() watchedResource {
 	return watchedResource{
-		resourceClient: resourceClient{
-			client:    d.client.core,
-			resource:  "pods",
-			namespace: d.ownNamespace,
-			selector:  ownPodsSelector,
+		ResourceClient: apiclient.ResourceClient{
+			Client:    d.client.Core,
+			Resource:  "pods",
+			Namespace: d.scope.Own,
+			Selector:  ownPodsSelector,
 		},
 		impactIfForbidden: "an edge that crashes delays scale-down for longer",
 		exampleObject:     &corev1.Pod{},

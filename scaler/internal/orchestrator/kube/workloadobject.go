@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -76,20 +77,6 @@ func (o *workloadObject) noScaleDownReason() string {
 	return function.ExplainScaleDownBlockedByVolumes(o.annotations)
 }
 
-// relevantAnnotations merges the SlimFaas/ and prometheus.io/ annotations of an object and of its pod
-// template. The template takes precedence; it is where SlimFaas for .NET reads them.
-func relevantAnnotations(objectAnnotations, templateAnnotations map[string]string) map[string]string {
-	merged := map[string]string{}
-	for _, annotations := range []map[string]string{objectAnnotations, templateAnnotations} {
-		for key, value := range annotations {
-			if function.IsSlimFaasKey(key) || strings.HasPrefix(key, "prometheus.io/") || function.IsNearMiss(key) {
-				merged[key] = value
-			}
-		}
-	}
-	return merged
-}
-
 func replicasOrDefault(n *int32) int {
 	if n == nil {
 		return 1 // the API server's default
@@ -104,7 +91,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		generation:        d.Generation,
 		resourceVersion:   d.ResourceVersion,
 		replicas:          replicasOrDefault(d.Spec.Replicas),
-		annotations:       relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
+		annotations:       apiclient.RelevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
 		createdAt:         d.CreationTimestamp.Time,
 		podCreateError:    deploymentPodCreateError(d),
 		resourceRequests:  resourceRequestsOf(&d.Spec.Template.Spec),
@@ -145,7 +132,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		generation:        s.Generation,
 		resourceVersion:   s.ResourceVersion,
 		replicas:          replicasOrDefault(s.Spec.Replicas),
-		annotations:       relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
+		annotations:       apiclient.RelevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
 		createdAt:         s.CreationTimestamp.Time,
 		resourceRequests:  resourceRequestsOf(&s.Spec.Template.Spec),
 		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,

@@ -1,4 +1,6 @@
-package kube
+// Package apiclient talks to the Kubernetes API server for all parts of the driver. It has the REST clients, the
+// informers, the classification of errors, and the list of missing permissions.
+package apiclient
 
 import (
 	"context"
@@ -25,12 +27,22 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 )
 
+const (
+	// UserAgent names the scaler in requests, as a field manager, and as the source of Events.
+	UserAgent = "slimfaas-scaler"
+	// RequestTimeout bounds every request except watches.
+	RequestTimeout = 10 * time.Second
+	// ShortRequestTimeout bounds pings, permission checks and other auxiliary requests.
+	ShortRequestTimeout = 3 * time.Second
+)
+
 // The scheme registers only the API groups used here. client-go's clientset includes every group, which would
 // quadruple the number of packages to compile and account for half of the binary's size.
 // It is built on first use, because the executable's other programs do not need it.
 var (
-	scheme         = sync.OnceValue(newScheme)
-	parameterCodec = sync.OnceValue(func() runtime.ParameterCodec { return runtime.NewParameterCodec(scheme()) })
+	scheme = sync.OnceValue(newScheme)
+	// ParameterCodec returns the codec for the options in a request's query.
+	ParameterCodec = sync.OnceValue(func() runtime.ParameterCodec { return runtime.NewParameterCodec(scheme()) })
 )
 
 func newScheme() *runtime.Scheme {
@@ -45,13 +57,13 @@ func newScheme() *runtime.Scheme {
 	return s
 }
 
-// client holds a REST client for each API group in use. They share one rate limiter.
-type client struct{ apps, core, autoscaling, batch, coordination, discovery rest.Interface }
+// Client holds a REST client for each API group in use. They share one rate limiter.
+type Client struct{ Apps, Core, Autoscaling, Batch, Coordination, Discovery rest.Interface }
 
-// newClient returns a client whose requests are bounded by timeout. Clients that watch pass 0 for no timeout.
-func newClient(config *rest.Config, qps float32, burst int, timeout time.Duration) (*client, error) {
+// New returns a Client whose requests are bounded by timeout. Clients that watch pass 0 for no timeout.
+func New(config *rest.Config, qps float32, burst int, timeout time.Duration) (*Client, error) {
 	commonConfig := rest.CopyConfig(config)
-	commonConfig.UserAgent = userAgent
+	commonConfig.UserAgent = UserAgent
 	commonConfig.Timeout = timeout
 	commonConfig.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(qps, burst)
 	commonConfig.ContentType = runtime.ContentTypeProtobuf
@@ -61,17 +73,17 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 	if err != nil {
 		return nil, fmt.Errorf("create API server client: %w", err)
 	}
-	c := &client{}
+	c := &Client{}
 	for _, group := range []struct {
 		version schema.GroupVersion
 		dest    *rest.Interface
 	}{
-		{corev1.SchemeGroupVersion, &c.core},
-		{appsv1.SchemeGroupVersion, &c.apps},
-		{autoscalingv2.SchemeGroupVersion, &c.autoscaling},
-		{batchv1.SchemeGroupVersion, &c.batch},
-		{coordinationv1.SchemeGroupVersion, &c.coordination},
-		{discoveryv1.SchemeGroupVersion, &c.discovery},
+		{corev1.SchemeGroupVersion, &c.Core},
+		{appsv1.SchemeGroupVersion, &c.Apps},
+		{autoscalingv2.SchemeGroupVersion, &c.Autoscaling},
+		{batchv1.SchemeGroupVersion, &c.Batch},
+		{coordinationv1.SchemeGroupVersion, &c.Coordination},
+		{discoveryv1.SchemeGroupVersion, &c.Discovery},
 	} {
 		groupConfig := rest.CopyConfig(commonConfig)
 		groupConfig.GroupVersion = &group.version
@@ -94,42 +106,44 @@ var (
 	errNoResponse  = errors.New("connection closed before the API server responded")
 )
 
-// resourceClient lists and watches one resource type in one namespace, or in all if namespace is empty.
-type resourceClient struct {
-	client              rest.Interface
-	resource, namespace string
-	selector            string // label selector; empty selects everything
+// ResourceClient lists and watches one resource type in one namespace, or in all if namespace is empty.
+type ResourceClient struct {
+	Client              rest.Interface
+	Resource, Namespace string
+	Selector            string // label selector; empty selects everything
 }
 
-func (c resourceClient) request(o metav1.ListOptions) *rest.Request {
-	o.LabelSelector = c.selector
-	return c.client.Get().NamespaceIfScoped(c.namespace, c.namespace != "").Resource(c.resource).VersionedParams(&o,
-		parameterCodec())
+// Request returns the request that lists the resource.
+func (c ResourceClient) Request(o metav1.ListOptions) *rest.Request {
+	o.LabelSelector = c.Selector
+	return c.Client.Get().NamespaceIfScoped(c.Namespace, c.Namespace != "").Resource(c.Resource).VersionedParams(&o,
+		ParameterCodec())
 }
 
-func (c resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	return c.request(o).Do(ctx).Get()
+func (c ResourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+	return c.Request(o).Do(ctx).Get()
 }
 
-func (c resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+func (c ResourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	o.Watch = true
 	// Report a watch that cannot be opened. By default client-go retries silently for ten seconds, and
 	// returns an empty watch instead of an error if the connection closes or times out before the response.
-	events, err := c.request(o).MaxRetries(0).Watch(ctx)
+	events, err := c.Request(o).MaxRetries(0).Watch(ctx)
 	if err == nil && reflect.TypeOf(events) == emptyWatchType {
 		return nil, errNoResponse
 	}
 	return events, err
 }
 
-func (c *client) get(
+// Get reads one object into dest.
+func Get(
 	ctx context.Context, groupClient rest.Interface, namespace, resource, name string, dest runtime.Object,
 ) error {
 	return groupClient.Get().Namespace(namespace).Resource(resource).Name(name).Do(ctx).Into(dest)
 }
 
 // ping checks that the API server responds.
-func (c *client) ping(ctx context.Context) error {
-	_, err := c.core.Get().AbsPath("/version").DoRaw(ctx)
+func (c *Client) ping(ctx context.Context) error {
+	_, err := c.Core.Get().AbsPath("/version").DoRaw(ctx)
 	return err
 }

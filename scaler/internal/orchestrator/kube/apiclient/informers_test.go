@@ -1,4 +1,4 @@
-package kube
+package apiclient
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,8 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -61,15 +59,7 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	config := clientcmdapi.NewConfig()
-	config.Clusters["c"] = &clientcmdapi.Cluster{Server: server.URL}
-	config.Contexts["c"] = &clientcmdapi.Context{Cluster: "c"}
-	config.CurrentContext = "c"
-	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*config, file); err != nil {
-		t.Fatal(err)
-	}
-	d, err := New(Options{Kubeconfig: file, OwnNamespace: "ns"})
+	client, err := New(&rest.Config{Host: server.URL}, 100, 100, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +67,14 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(errors.New("the test is over"))
-	_, err = d.startInformer(ctx, &wg, informerSpec{
-		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"},
-		exampleObject:  &corev1.Service{},
-		trim:           trimMeta,
+	_, err = new(Informers).Start(ctx, &wg, InformerSpec{
+		ResourceClient: ResourceClient{
+			Client:    client.Core,
+			Resource:  "services",
+			Namespace: "ns",
+		},
+		ExampleObject: &corev1.Service{},
+		Trim:          TrimMeta,
 	}, cancel, func(any) {}, func(string, string) {})
 	if err != nil {
 		t.Fatal(err)
