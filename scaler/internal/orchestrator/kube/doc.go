@@ -15,9 +15,6 @@
 // The driver uses client-go's REST client directly, because the clientset links several times as many packages. For the
 // same reason, it writes Events without client-go's recorder, with a token bucket per workload and reason.
 //
-// Leader election uses a Lease with client-go's timings. The code is ours to maintain, because client-go releases the
-// Lease before the leader's work has stopped.
-//
 // # Protecting workloads
 //
 // Scaling a workload to zero must not delete its volumes, or leave it at zero after it stops being a function. SlimFaas

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"errors"
 	"reflect"
 	"slices"
@@ -490,7 +491,7 @@ func TestJobKeepsItsPodReplacementPolicy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := *kubeJob.Spec.PodReplacementPolicy; got != c.want {
-			t.Errorf("podReplacementPolicy with %q in the template = %s, want %s", derefOrZero(c.inTemplate), got, c.want)
+			t.Errorf("podReplacementPolicy with %q in the template = %s, want %s", *cmp.Or(c.inTemplate, new(batchv1.PodReplacementPolicy)), got, c.want)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -156,7 +157,7 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.leaseAPIClient, err = apiclient.New(config, leaseQPS, leaseBurst, leaseRequestTimeout)
+	d.leaseAPIClient, err = apiclient.New(config, leaseQPS, leaseBurst, lease.RequestTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -239,4 +240,9 @@ var _ orchestrator.PermissionReporter = (*Driver)(nil)
 // MissingPermissions implements orchestrator.PermissionReporter.
 func (d *Driver) MissingPermissions() []orchestrator.MissingPermission {
 	return d.permissions.Missing()
+}
+
+// Elector returns an Elector for this process. identity must be unique among the scalers.
+func (d *Driver) Elector(identity string) *lease.Elector {
+	return lease.NewElector(d.leaseAPIClient, d.permissions, d.scope.Own, identity, d.log)
 }

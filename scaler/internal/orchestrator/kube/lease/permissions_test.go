@@ -1,4 +1,4 @@
-package kube
+package lease
 
 import (
 	"errors"
@@ -14,18 +14,17 @@ import (
 
 func TestMissingPermissionIsListedUntilARequestSucceeds(t *testing.T) {
 	t.Parallel()
-	d := &Driver{
-		scope:       apiclient.Scope{Own: "shop"},
+	client := &leaseClient{
+		namespace:   "shop",
 		permissions: apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
 	}
-	client := &leaseClient{Driver: d}
 	denied := apierrors.NewForbidden(schema.GroupResource{Resource: "leases"}, leaseName, errors.New("RBAC"))
 	for i, step := range []struct {
 		err       error
 		wantCount int
 	}{{denied, 1}, {denied, 1}, {errors.New("timeout"), 1}, {nil, 0}, {denied, 1}} {
 		_ = client.logIfForbidden(step.err)
-		missing := d.MissingPermissions()
+		missing := client.permissions.Missing()
 		if len(missing) != step.wantCount ||
 			len(missing) > 0 && (missing[0].Namespace != "shop" || !strings.Contains(missing[0].Rule, `["leases"]`)) {
 			t.Errorf("step %d: got %+v, want %d for leases", i, missing, step.wantCount)

@@ -1,4 +1,8 @@
-package kube
+// Package lease elects the leader among the scalers.
+//
+// Leader election uses a Lease with client-go's timings. The code is ours to maintain, because client-go releases the
+// Lease before the leader's work has stopped.
+package lease
 
 import (
 	"context"
@@ -12,6 +16,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/election"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
@@ -27,8 +32,8 @@ const (
 	retryPeriod   = 2 * time.Second
 	// renewSafetyMargin makes the leader stop writing this long before renewDeadline expires.
 	renewSafetyMargin = 2 * time.Second
-	// leaseRequestTimeout bounds one request about the Lease.
-	leaseRequestTimeout = 4 * time.Second
+	// RequestTimeout bounds one request about the Lease.
+	RequestTimeout = 4 * time.Second
 )
 
 // leaseStore reads and writes the Lease. Tests replace it.
@@ -52,9 +57,19 @@ type Elector struct {
 	renewedAt time.Time // when the last successful renewal was sent
 }
 
-// Elector returns an Elector for this process. identity must be unique among the scalers.
-func (d *Driver) Elector(identity string) *Elector {
-	return &Elector{leases: &leaseClient{d}, identity: identity, log: d.log}
+// NewElector returns an Elector for the Lease in namespace. identity must be unique among the scalers.
+func NewElector(
+	client *apiclient.Client, permissions *apiclient.Permissions, namespace, identity string, log *slog.Logger,
+) *Elector {
+	return &Elector{
+		leases: &leaseClient{
+			api:         client.Coordination,
+			namespace:   namespace,
+			permissions: permissions,
+		},
+		identity: identity,
+		log:      log,
+	}
 }
 
 // Run takes part in elections until ctx is done, and calls lead for each term that it wins. The term's
@@ -77,7 +92,7 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term e
 // tryAcquireOrRenew makes one attempt to acquire or renew the Lease. It returns false and no error if another
 // scaler holds it.
 func (e *Elector) tryAcquireOrRenew(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseRequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	sentAt := time.Now()
 	lease := e.heldLease
@@ -239,7 +254,7 @@ func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc
 					endTerm(errRenewDeadline)
 					leaseLost = true
 				}
-				<-mayHoldLease // bounded by leaseRequestTimeout
+				<-mayHoldLease // bounded by RequestTimeout
 			}
 			deadline.Reset(max(time.Until(e.leadershipDeadline()), 0))
 		}
@@ -256,7 +271,7 @@ func (e *Elector) retryRenewAfterConflict(ctx context.Context) bool {
 
 // release gives up the Lease, so that another scaler can take over immediately.
 func (e *Elector) release(ctx context.Context) {
-	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseRequestTimeout)
+	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
 	defer cancel()
 	lease, err := e.leases.get(requestCtx)
 	e.heldLease = nil
@@ -273,34 +288,36 @@ func (e *Elector) release(ctx context.Context) {
 }
 
 // leaseClient reads and writes the Lease in the scaler's own namespace.
-type leaseClient struct{ *Driver }
+type leaseClient struct {
+	api         rest.Interface
+	namespace   string
+	permissions *apiclient.Permissions
+}
 
 func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 	var lease coordinationv1.Lease
-	err := apiclient.Get(ctx, c.leaseAPIClient.Coordination, c.scope.Own, "leases", leaseName, &lease)
+	err := apiclient.Get(ctx, c.api, c.namespace, "leases", leaseName, &lease)
 	return &lease, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var created coordinationv1.Lease
-	err := c.leaseAPIClient.Coordination.Post().Namespace(c.scope.Own).Resource("leases").Body(lease).Do(
-		ctx).Into(&created)
+	err := c.api.Post().Namespace(c.namespace).Resource("leases").Body(lease).Do(ctx).Into(&created)
 	return &created, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var updated coordinationv1.Lease
-	err := c.leaseAPIClient.Coordination.Put().Namespace(c.scope.Own).Resource("leases").Name(leaseName).Body(lease).Do(
-		ctx).Into(&updated)
+	err := c.api.Put().Namespace(c.namespace).Resource("leases").Name(leaseName).Body(lease).Do(ctx).Into(&updated)
 	return &updated, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) logIfForbidden(err error) error {
 	if err == nil {
-		c.permissions.Clear("leases", c.scope.Own)
+		c.permissions.Clear("leases", c.namespace)
 	}
 	if apiclient.IsForbidden(err) {
-		c.permissions.ReportMissing("leases", "coordination.k8s.io", c.scope.Own, "get, create, update",
+		c.permissions.ReportMissing("leases", "coordination.k8s.io", c.namespace, "get, create, update",
 			"no scaler can become leader: no function goes to sleep, and async calls wake no function")
 	}
 	return err
