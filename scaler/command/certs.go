@@ -68,9 +68,9 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	}
 	switch {
 	case args[0] == "init" && len(args) == 1:
-		return certs.Init(ctx, driver, log)
+		return certs.Init(ctx, driver.Secrets(), log)
 	case args[0] == "renew" && (len(args) == 1 || (len(args) == 2 && args[1] == "--force")):
-		return certs.Renew(ctx, driver, time.Now(), len(args) == 2, log)
+		return certs.Renew(ctx, driver.Secrets(), time.Now(), len(args) == 2, log)
 	}
 	return program.UsageErrorf("unknown arguments %q; see scaler certs --help", args)
 }

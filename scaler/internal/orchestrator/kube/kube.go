@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -246,3 +247,6 @@ func (d *Driver) MissingPermissions() []orchestrator.MissingPermission {
 func (d *Driver) Elector(identity string) *lease.Elector {
 	return lease.NewElector(d.leaseAPIClient, d.permissions, d.scope.Own, identity, d.log)
 }
+
+// Secrets returns the Secrets in the scaler's own namespace.
+func (d *Driver) Secrets() *secrets.Store { return secrets.NewStore(d.leaseAPIClient, d.scope.Own) }
