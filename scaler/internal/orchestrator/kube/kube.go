@@ -11,13 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -72,7 +72,7 @@ type Driver struct {
 	client         *apiclient.Client // for watches and scaling
 	leaseAPIClient *apiclient.Client // for the Lease and Secrets
 	jobClient      *apiclient.Client
-	eventClient    *apiclient.Client
+	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
 	configuredJobs job.Configurations
@@ -96,7 +96,7 @@ type Driver struct {
 
 	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
 	routingChanged      notify.Signal // wakes RouteServices
-	pendingEvents       chan *corev1.Event
+	events              *events.Recorder
 
 	runMu          sync.Mutex       // may be taken while mu is held, but not the reverse
 	activeJobWatch *jobWatchSession // the watch of jobs; nil until its first listing completes
@@ -136,7 +136,8 @@ func New(options Options) (*Driver, error) {
 		sleepRecordsChanged: notify.NewSignal(),
 		routingChanged:      notify.NewSignal(),
 		servicePorts:        options.ServicePorts,
-		pendingEvents:       make(chan *corev1.Event, maxPendingEvents),
+		events:              events.NewRecorder(log),
+		eventSender:         events.Sender{Log: log},
 	}
 	d.scope.Watched, err = parseNamespaces(options.Namespaces, ownNamespace)
 	if err != nil {
@@ -150,7 +151,7 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.eventClient, err = apiclient.New(config, eventQPS, eventQPS, apiclient.RequestTimeout)
+	d.eventSender.Client, err = apiclient.New(config, events.QPS, events.QPS, apiclient.RequestTimeout)
 	if err != nil {
 		return nil, err
 	}

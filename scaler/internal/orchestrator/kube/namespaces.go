@@ -131,7 +131,7 @@ func (d *Driver) reportNamespaceProblems(n *orchestrator.Namespace) {
 	if d.lastProblemCheck == nil || len(mistakes) == 0 {
 		return
 	}
-	d.recordEventOn(corev1.ObjectReference{
+	d.events.Record(corev1.ObjectReference{
 		APIVersion: "v1",
 		Kind:       kindNamespace,
 		Namespace:  n.Name, // so that `kubectl -n NAME get events` shows it

@@ -39,16 +39,16 @@ func (d *Driver) reportProblems(r workloadRef) {
 	if !maps.Equal(lastCheck.annotations, o.annotations) {
 		annotations := new(function.Namespace).WithHosts(r.name, r.namespace, o.annotations)
 		if problems := annotationProblems(d.cluster.functionName(r), annotations); problems != "" {
-			d.recordEvent(o, corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
+			d.events.Record(o.reference(), corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
 	}
 	failure := d.cluster.startFailure(o)
 	if failure != "" && failure != lastCheck.startFailure {
-		d.recordEvent(o, corev1.EventTypeWarning, reasonFailedStart, failure)
+		d.events.Record(o.reference(), corev1.EventTypeWarning, reasonFailedStart, failure)
 	}
 	closed := d.cluster.routing.describeClosedServices(o)
 	if closed != "" && closed != lastCheck.closedServices {
-		d.recordEvent(o, corev1.EventTypeWarning, reasonServiceClosed, closed)
+		d.events.Record(o.reference(), corev1.EventTypeWarning, reasonServiceClosed, closed)
 	}
 	d.lastProblemCheck[r] = problemCheckState{
 		uid:            o.uid,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -26,7 +27,7 @@ func offlineDriver() *Driver {
 		publishedWorkloads:  map[workloadRef]bool{},
 		sleepRecords:        sleepRecords{},
 		sleepRecordsChanged: notify.NewSignal(),
-		pendingEvents:       make(chan *corev1.Event, maxPendingEvents),
+		events:              events.NewRecorder(slog.New(slog.DiscardHandler)),
 	}
 	d.activeWatch = &watchSession{
 		Driver:               d,
@@ -39,8 +40,8 @@ func offlineDriver() *Driver {
 
 func takeEventReasons(d *Driver) string {
 	var reasons []string
-	for len(d.pendingEvents) > 0 {
-		reasons = append(reasons, (<-d.pendingEvents).Reason)
+	for len(d.events.Pending()) > 0 {
+		reasons = append(reasons, (<-d.events.Pending()).Reason)
 	}
 	return strings.Join(reasons, " ")
 }
@@ -140,26 +141,6 @@ func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	})
 	if !postponed || err != nil {
 		t.Errorf("postponed = %v, err = %v", postponed, err)
-	}
-}
-
-func TestEventLimiterAllowsBurstAndThenOnePerInterval(t *testing.T) {
-	t.Parallel()
-	limiter, start, allowedCount := eventLimiter{}, time.Unix(1000, 0), 0
-	for elapsed := time.Duration(0); elapsed <= 10*eventInterval; elapsed += time.Second {
-		if limiter.allow(eventKey{"a", reasonSleep}, start.Add(elapsed)) {
-			allowedCount++
-		}
-	}
-	if allowedCount != eventBurst+10 {
-		t.Errorf("%d events allowed, want %d", allowedCount, eventBurst+10)
-	}
-	if !limiter.allow(eventKey{"a", reasonFailedStart}, start) || !limiter.allow(eventKey{"b", reasonSleep}, start) {
-		t.Error("another reason or workload was limited")
-	}
-	limiter.prune(start.Add(time.Hour))
-	if len(limiter) != 0 {
-		t.Errorf("%d buckets are kept", len(limiter))
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
@@ -52,6 +53,7 @@ var _ orchestrator.Runner = (*Driver)(nil)
 // several attempts. The session lasts until a watch fails.
 type jobWatchSession struct {
 	*Driver
+	eventReader     events.Reader
 	sink            orchestrator.RunSink
 	startOutputRead func(outputRequest) // runs fetchOutput in the background
 
@@ -203,6 +205,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	defer abort(nil)
 	s := &jobWatchSession{
 		Driver:       d,
+		eventReader:  events.Reader{Client: d.client},
 		sink:         sink,
 		cronJobs:     map[string]*batchv1.CronJob{},
 		kubeJobs:     map[string]*batchv1.Job{},
@@ -533,18 +536,18 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 func (s *jobWatchSession) pollPendingRuns(ctx context.Context) {
 	for notify.Sleep(ctx, pendingPollInterval) {
 		for name, r := range s.unexplainedRuns() {
-			fetch := s.fetchPodWarning
-			if r.kind == kindJob {
-				fetch = s.fetchPodCreateError
+			fetch := s.eventReader.PodWarning
+			if r.Kind == kindJob {
+				fetch = s.eventReader.PodCreateError
 			}
 			text, err := fetch(ctx, r)
-			if apiclient.IsForbidden(err) && r.kind == kindJob {
+			if apiclient.IsForbidden(err) && r.Kind == kindJob {
 				text = `no pod was created, and the scaler has no permission to read why; add to its Role: {apiGroups: [""], ` +
 					"resources: [events], verbs: [list]}"
 			}
 			s.runMu.Lock()
-			isCurrent := s.kubeJobs[name] != nil && s.needsPod(name) == (r.kind == kindJob)
-			isResolved := err == nil && r.kind != kindJob
+			isCurrent := s.kubeJobs[name] != nil && s.needsPod(name) == (r.Kind == kindJob)
+			isResolved := err == nil && r.Kind != kindJob
 			if isCurrent && (text != "" || isResolved) && s.eventReasons[name] != text {
 				s.eventReasons[name] = text
 				s.publishRun(name)
@@ -556,24 +559,32 @@ func (s *jobWatchSession) pollPendingRuns(ctx context.Context) {
 
 // unexplainedRuns returns, by run name, the Job or pod whose Events may say why the run is pending. Of the pods, it
 // returns only the oldest of each job, because many may just be pulling their image.
-func (s *jobWatchSession) unexplainedRuns() map[string]workloadRef {
+func (s *jobWatchSession) unexplainedRuns() map[string]events.Object {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	objects := map[string]workloadRef{}
+	objects := map[string]events.Object{}
 	hasPod := map[[2]string]bool{}
 	for _, j := range slices.SortedFunc(maps.Values(s.kubeJobs), compareCreation) {
 		if slices.ContainsFunc(j.Status.Conditions, isTrueCondition) || j.DeletionTimestamp != nil {
 			continue
 		}
 		if s.needsPod(j.Name) && time.Since(s.podDueAt(j)) > pendingPollInterval {
-			objects[j.Name] = workloadRef{namespace: j.Namespace, kind: kindJob, name: j.Name}
+			objects[j.Name] = events.Object{
+				Namespace: j.Namespace,
+				Kind:      kindJob,
+				Name:      j.Name,
+			}
 		}
 		owner := [2]string{j.Namespace, j.Labels[labelJobName]}
 		for _, pod := range s.pods[j.Name] {
 			reason, _ := pendingReason(pod)
 			isUnexplained := pod.Status.Phase == corev1.PodPending && reason == ""
 			if isUnexplained && !hasPod[owner] && time.Since(pod.CreationTimestamp.Time) > podWarningDelay {
-				objects[j.Name] = workloadRef{namespace: j.Namespace, kind: "Pod", name: pod.Name}
+				objects[j.Name] = events.Object{
+					Namespace: j.Namespace,
+					Kind:      "Pod",
+					Name:      pod.Name,
+				}
 				hasPod[owner] = true
 			}
 		}

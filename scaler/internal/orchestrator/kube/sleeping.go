@@ -89,7 +89,7 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 			const message = "No longer a function, but left at 0 replicas: it changed several times while no scaler was " +
 				"watching, so it may have been scaled to 0 on purpose. Use kubectl scale to start it"
 			d.log.Warn("workload not restored", "workload", r.key(), "reason", message)
-			d.recordEvent(o, corev1.EventTypeWarning, reasonNotRestored, message)
+			d.events.Record(o.reference(), corev1.EventTypeWarning, reasonNotRestored, message)
 		}
 	default:
 		record.Generation, record.Replicas = o.generation, wakeReplicaCount(o, record.Replicas)
@@ -126,7 +126,7 @@ func (d *Driver) restoreWorkloads(
 		}
 		d.cacheScaleResult(o, replicas, resourceVersion)
 		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
-		d.recordEvent(o, corev1.EventTypeNormal, reasonRestored,
+		d.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
 	}
 	return postponed, err

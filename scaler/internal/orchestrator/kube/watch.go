@@ -17,7 +17,7 @@ import (
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { d.sendEvents(ctx) })
+	wg.Go(func() { d.eventSender.Run(ctx, d.events.Pending()) })
 	for {
 		startedAt := time.Now()
 		err := d.watchOnce(ctx, sink)
