@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -53,7 +54,7 @@ type clusterCache struct {
 	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
 	unscalableOwners map[string]workloadRef
 	routing          serviceRouting
-	claims           *addressClaims
+	claims           *podinfo.AddressClaims
 	namespacePods    namespacePods
 	environments     environments
 	// namespaces holds the Namespaces by name, if all are watched. See keepNamespacesIfForbidden.
@@ -83,7 +84,7 @@ func newClusterCache(namespace string) *clusterCache {
 		replicaChanges:            map[workloadRef][]replicaChange{},
 		unscalableOwners:          map[string]workloadRef{},
 		routing:                   newServiceRouting(),
-		claims:                    &addressClaims{},
+		claims:                    &podinfo.AddressClaims{},
 		deletedFunctions:          map[workloadRef]deletedFunction{},
 		namespacePods:             namespacePods{},
 		environments:              environments{byNamespace: map[string]*environment{}},
@@ -331,9 +332,9 @@ func (cluster *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica
 
 func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
 	target := h.chooseTarget(p.pod)
-	instance := instanceID(p.pod, containerStatus(p.pod, target.container))
+	instance := instanceID(p.pod, podinfo.ContainerStatus(p.pod, target.container))
 	return replicaFromPod(p.pod, target,
-		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, containerStatus(p.lastReadyPod, target.container)))
+		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, podinfo.ContainerStatus(p.lastReadyPod, target.container)))
 }
 
 // buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.
@@ -381,7 +382,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		replica := pods[name].toReplica(hints)
-		replica.Identity = cluster.claims.identityOf(pods[name].pod)
+		replica.Identity = cluster.claims.IdentityOf(pods[name].pod)
 		w.Replicas = append(w.Replicas, replica)
 	}
 	cluster.setStayAwakeReason(&w, o)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *workloadObject {
@@ -46,7 +47,7 @@ func testStatefulSet(name, image string) *workloadObject {
 func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	t.Parallel()
 	cluster := newClusterCache("ns")
-	cluster.putPod(testPod())
+	cluster.putPod(podtest.New())
 	if changed := cluster.putObject(testDeployment("web", 3, 1, nil)); !slices.Equal(changed,
 		[]workloadRef{{"ns", kindDeployment, "web"}}) {
 		t.Errorf("putObject() changed %v, want only Deployment web", changed)
@@ -158,7 +159,7 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	t.Parallel()
 	web := workloadRef{"ns", kindDeployment, "web"}
 	cluster := newClusterCache("ns")
-	cluster.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
+	cluster.putPod(podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
 	cluster.putObject(testDeployment("web", 1, 1, nil))
 	w, _ := cluster.buildWorkload(web)
 	if got := w.Replicas[0].Phase; got != orchestrator.Pending {

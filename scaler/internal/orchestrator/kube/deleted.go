@@ -5,15 +5,10 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
-
-// garbageCollectionTimeout is how long Kubernetes may take to delete the pods of a deleted workload. A pod that it
-// leaves alone has been orphaned, and is no longer a replica.
-const garbageCollectionTimeout = 10 * time.Second
 
 // deletedFunction is a function whose workload has been deleted before its pods.
 type deletedFunction struct {
@@ -24,7 +19,7 @@ type deletedFunction struct {
 // rememberIfPodsRemain is called before a workload is removed from the cache.
 func (cluster *clusterCache) rememberIfPodsRemain(now time.Time, r workloadRef) {
 	if o := cluster.workloads[r]; o != nil && function.IsFunction(o.annotations) && len(cluster.podsByOwner[r]) > 0 {
-		cluster.deletedFunctions[r] = deletedFunction{o.annotations, now.Add(garbageCollectionTimeout)}
+		cluster.deletedFunctions[r] = deletedFunction{o.annotations, now.Add(podinfo.GarbageCollectionTimeout)}
 	}
 }
 
@@ -35,7 +30,7 @@ func (cluster *clusterCache) recordDeletedWorkloads(now time.Time) (workloads []
 			continue
 		}
 		if _, isKnown := cluster.deletedFunctions[r]; !isKnown {
-			cluster.deletedFunctions[r] = deletedFunction{orphanedAt: now.Add(garbageCollectionTimeout)}
+			cluster.deletedFunctions[r] = deletedFunction{orphanedAt: now.Add(podinfo.GarbageCollectionTimeout)}
 		}
 		w, _ := cluster.updateDeletedWorkload(r)
 		workloads = append(workloads, w)
@@ -63,33 +58,10 @@ func (cluster *clusterCache) updateDeletedWorkload(r workloadRef) (w orchestrato
 		return w, true
 	}
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
-		identity := cluster.claims.identityWithoutOwner(deleted.orphanedAt, pods[name].pod)
+		identity := cluster.claims.IdentityWithoutOwner(deleted.orphanedAt, pods[name].pod)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{Name: name, Identity: identity})
 	}
 	return w, true
-}
-
-// identityWithoutOwner is identityOf for pods whose owner has been deleted. The addresses of those that are not
-// stopping by orphanedAt expire then.
-func (c *addressClaims) identityWithoutOwner(orphanedAt time.Time, pods ...*corev1.Pod) *orchestrator.Identity {
-	identity := &orchestrator.Identity{}
-	for _, pod := range pods {
-		for _, address := range c.identityOf(pod).Addresses {
-			if !wasDeletedBefore(pod, orphanedAt) {
-				address.ExpiresAt = orphanedAt
-			}
-			identity.Addresses = append(identity.Addresses, address)
-		}
-	}
-	return identity
-}
-
-// wasDeletedBefore reports whether a pod's grace period began before t.
-func wasDeletedBefore(pod *corev1.Pod, t time.Time) bool {
-	if seconds := pod.DeletionGracePeriodSeconds; seconds != nil {
-		t = t.Add(time.Duration(*seconds) * time.Second)
-	}
-	return pod.DeletionTimestamp != nil && pod.DeletionTimestamp.Time.Before(t)
 }
 
 // publishDeletedWorkload sends the sink the remaining replicas of r, if it is a deleted function. The caller holds mu.
@@ -114,7 +86,7 @@ func (s *jobWatchSession) recordDeletedRuns(now time.Time) (runs []orchestrator.
 			continue
 		}
 		for _, pod := range pods {
-			s.deletedRuns[name] = deletedRun{pod.Labels[labelJobName], pod.Namespace, now.Add(garbageCollectionTimeout)}
+			s.deletedRuns[name] = deletedRun{pod.Labels[podinfo.JobNameLabel], pod.Namespace, now.Add(podinfo.GarbageCollectionTimeout)}
 		}
 		if run, ok := s.updateDeletedRun(name); ok {
 			runs = append(runs, run)
@@ -127,7 +99,7 @@ func (s *jobWatchSession) recordDeletedRuns(now time.Time) (runs []orchestrator.
 // The caller holds runMu.
 func (s *jobWatchSession) updateDeletedRun(name string) (run orchestrator.Run, ok bool) {
 	deleted, ok := s.deletedRuns[name]
-	identity := s.claims.Load().identityWithoutOwner(deleted.orphanedAt, s.podsOfRun(deleted.namespace, name)...)
+	identity := s.claims.Load().IdentityWithoutOwner(deleted.orphanedAt, s.podsOfRun(deleted.namespace, name)...)
 	if !ok || identity.IsEmpty() {
 		delete(s.deletedRuns, name)
 		return run, false

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 // describeEnvironment returns the state of the environment "ns".
@@ -23,7 +25,7 @@ func describeEnvironment(cluster *clusterCache) string {
 }
 
 func putOrdinaryPod(s *watchSession, name, ip string, changes ...func(*corev1.Pod)) {
-	pod := testPod(func(p *corev1.Pod) {
+	pod := podtest.New(func(p *corev1.Pod) {
 		p.Name, p.Status.PodIP, p.OwnerReferences = name, ip, nil
 		for _, change := range changes {
 			change(p)

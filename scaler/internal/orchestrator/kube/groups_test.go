@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
@@ -46,7 +47,7 @@ func TestOnlyStuckPodFailsToStart(t *testing.T) {
 	for reason, want := range map[string]bool{
 		"ImagePullBackOff": true, "CreateContainerConfigError": true, "ContainerCreating": false,
 	} {
-		if got := replicaFromPodWithoutHints(testPod(withWaitingContainer(reason, "", 0))).FailsToStart; got != want {
+		if got := replicaFromPodWithoutHints(podtest.New(withWaitingContainer(reason, "", 0))).FailsToStart; got != want {
 			t.Errorf("%s: got %t, want %t", reason, got, want)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -24,7 +25,6 @@ const (
 	// labelInstallation holds the namespace of the SlimFaas installation that owns a run (one execution of a
 	// SlimFaas job), so that other installations in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
-	labelJobName      = "slimfaas.io/job"
 	labelRunID        = "slimfaas.io/run" // the run's id in the queue
 )
 
@@ -209,7 +209,7 @@ func withRunLabels(labels map[string]string, request orchestrator.RunRequest, ow
 		merged = map[string]string{}
 	}
 	merged[labelInstallation] = ownNamespace
-	merged[labelJobName] = job.ShortName(request.Job)
+	merged[podinfo.JobNameLabel] = job.ShortName(request.Job)
 	merged[labelRunID] = request.ID
 	return merged
 }
@@ -293,7 +293,7 @@ func mainContainerLimits(j *batchv1.Job) corev1.ResourceList {
 // lastEndedAttempt returns the attempt of a run that terminated last, or nil if none has.
 func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt *endedAttempt) {
 	for _, pod := range pods {
-		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
+		status := podinfo.ContainerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
 		if status == nil {
 			continue
 		}
@@ -320,26 +320,21 @@ func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt 
 	return lastAttempt
 }
 
-func isScheduled(pod *corev1.Pod) bool {
-	scheduled := podCondition(pod, corev1.PodScheduled)
-	return scheduled != nil && scheduled.Status == corev1.ConditionTrue
-}
-
 // runFromJob derives the state of a run from its Job and pods. It does not set Output.
 func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
-	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRunID], Job: j.Labels[labelJobName]}
+	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRunID], Job: j.Labels[podinfo.JobNameLabel]}
 	var anyRunning, anyRestarted bool
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name]
-		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
+		status := podinfo.ContainerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
 		terminated := hasTerminated(pod)
 		if !terminated && pod.DeletionTimestamp != nil {
 			run.StopDeadline = pod.DeletionTimestamp.Time
 		}
 		if !pod.Spec.HostNetwork && !terminated { // a pod on the host network shares its address
-			run.Host = cmp.Or(podAddress(pod), run.Host)
+			run.Host = cmp.Or(podinfo.Address(pod), run.Host)
 			// The kubelet reports the address up to a second after the program has started.
-			run.AddressPending = run.Host == "" && isScheduled(pod)
+			run.AddressPending = run.Host == "" && podinfo.IsScheduled(pod)
 		}
 		attempts := 0
 		if status != nil {
@@ -431,7 +426,7 @@ func isInitializing(pod *corev1.Pod, main *corev1.ContainerStatus) bool {
 	// They start in order, and sidecars keep running, so only the last one that has started tells.
 	for _, status := range slices.Backward(pod.Status.InitContainerStatuses) {
 		if status.State.Waiting == nil || status.RestartCount > 0 {
-			return status.State.Running != nil && status.RestartCount == 0 && stuckContainer(pod) == nil
+			return status.State.Running != nil && status.RestartCount == 0 && podinfo.StuckContainer(pod) == nil
 		}
 	}
 	return false
@@ -446,26 +441,20 @@ func trueJobCondition(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.Jo
 	return nil
 }
 
-// imageErrorReasons are the waiting reasons which mean that a container's image is unavailable.
-var imageErrorReasons = []string{
-	"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError",
-	"RegistryUnavailable",
-}
-
 // pendingReason returns what keeps a pod from running, or "", and whether the cause is an unavailable image.
 func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
 	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range statuses {
-			if waiting := statuses[i].State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
+			if waiting := statuses[i].State.Waiting; waiting != nil && slices.Contains(podinfo.ImageErrorReasons, waiting.Reason) {
 				isImageError = true
 			}
 		}
 	}
-	detail = stuckReason(pod)
+	detail = podinfo.StuckReason(pod)
 	if detail != "" {
 		return detail, isImageError
 	}
-	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	if scheduled := podinfo.Condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return scheduled.Reason + ": " + scheduled.Message, false
 	}
 	return "", false
@@ -509,7 +498,7 @@ func describeExit(e *endedAttempt) string {
 		text += " (signal: " + syscall.Signal(e.ExitCode-128).String() + ")"
 	}
 	if e.Message != "" {
-		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), maxDetailBytes)], "")
+		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), podinfo.MaxDetailBytes)], "")
 	}
 	return text
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
@@ -113,7 +114,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	if got := kubeJob.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
-	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJobName: "report", labelRunID: "an-id"}
+	labels := map[string]string{"team": "sales", labelInstallation: "home", podinfo.JobNameLabel: "report", labelRunID: "an-id"}
 	if !reflect.DeepEqual(kubeJob.Spec.Template.Labels, labels) || kubeJob.Labels[labelInstallation] != "home" ||
 		kubeJob.Name != "report-slimfaas-job-1" {
 		t.Errorf("labelled %v and %v", kubeJob.Labels, kubeJob.Spec.Template.Labels)
@@ -366,7 +367,7 @@ func TestRunFromJob(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := &batchv1.Job{
-				ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRunID: "id", labelJobName: "report"}},
+				ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRunID: "id", podinfo.JobNameLabel: "report"}},
 				Status:     test.status,
 			}
 			j.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
@@ -409,7 +410,7 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 			Status:     c.status,
 		}
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: c.scheduled}}
-		trimmed, err := trimPod(pod)
+		trimmed, err := podinfo.Trim(pod)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -420,18 +421,6 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 		if run.Host != c.wantHost {
 			t.Errorf("%s: Host = %q, want %q", name, run.Host, c.wantHost)
 		}
-	}
-}
-
-func TestTailBufferKeepsLastBytes(t *testing.T) {
-	var tail tailBuffer
-	for range 3 {
-		if _, err := tail.Write([]byte(strings.Repeat("a", maxOutputBytes/2) + "b")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if len(tail.data) != maxOutputBytes || tail.data[maxOutputBytes-1] != 'b' {
-		t.Errorf("%d bytes are kept", len(tail.data))
 	}
 }
 

@@ -19,6 +19,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -72,14 +74,15 @@ type Driver struct {
 	client         *apiclient.Client // for watches and scaling
 	leaseAPIClient *apiclient.Client // for the Lease and Secrets
 	jobClient      *apiclient.Client
+	podLogs        podlog.Reader
 	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
 	configuredJobs job.Configurations
 	jobProblems    []string
 	log            *slog.Logger
-	claims         atomic.Pointer[addressClaims]     // those of cluster, for the watch of jobs
-	handover       atomic.Pointer[override.Handover] // see serviceState
+	claims         atomic.Pointer[podinfo.AddressClaims] // those of cluster, for the watch of jobs
+	handover       atomic.Pointer[override.Handover]     // see serviceState
 	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
 	mu                 sync.Mutex
@@ -151,6 +154,7 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.podLogs = podlog.Reader{Client: d.jobClient}
 	d.eventSender.Client, err = apiclient.New(config, events.QPS, events.QPS, apiclient.RequestTimeout)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,8 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 )
 
 const (
@@ -21,8 +23,8 @@ const (
 // the container has exited, so it has to be read while the run stops.
 type lastOutput struct {
 	mu       sync.Mutex
-	before   tailBuffer // read before the deletion
-	followed tailBuffer // read again, until the container exits
+	before   podlog.TailBuffer // read before the deletion
+	followed podlog.TailBuffer // read again, until the container exits
 }
 
 // Write adds to the followed log.
@@ -35,8 +37,8 @@ func (o *lastOutput) Write(p []byte) (int, error) {
 func (o *lastOutput) text() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, log := range []string{string(o.followed.data), string(o.before.data)} {
-		if log != "" && !strings.HasPrefix(log, missingLogMessagePrefix) {
+	for _, log := range []string{o.followed.String(), o.before.String()} {
+		if log != "" && !strings.HasPrefix(log, podlog.MissingLogPrefix) {
 			return strings.ToValidUTF8(log, "\uFFFD")
 		}
 	}
@@ -59,12 +61,12 @@ func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[st
 	if !isFirst {
 		return
 	}
-	options := corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(maxOutputLines))}
+	options := corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(podlog.MaxLines))}
 	// The errors are ignored, because a run must be stopped even if its log cannot be read.
-	var before tailBuffer
+	var before podlog.TailBuffer
 	readCtx, cancel := context.WithTimeout(ctx, lastOutputTimeout)
 	defer cancel()
-	_ = d.copyLog(readCtx, &before, j.Namespace, pod.Name, &options)
+	_ = d.podLogs.Copy(readCtx, &before, j.Namespace, pod.Name, &options)
 	output.mu.Lock()
 	output.before = before
 	output.mu.Unlock()
@@ -72,7 +74,7 @@ func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[st
 	go func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLastOutputFollow)
 		defer cancel()
-		_ = d.copyLog(ctx, output, j.Namespace, pod.Name, &options)
+		_ = d.podLogs.Copy(ctx, output, j.Namespace, pod.Name, &options)
 	}()
 }
 
@@ -83,4 +85,18 @@ func (s *jobWatchSession) publishLastOutput(name string) {
 		run.Output = output.text()
 		s.sink.RunChanged(run)
 	}
+}
+
+// readOutputTail returns the last maxOutputBytes of the log of the terminated container that request names.
+func (s *jobWatchSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
+	var tail podlog.TailBuffer
+	err := s.podLogs.Copy(ctx, &tail, request.namespace, request.podName, &corev1.PodLogOptions{
+		Container: request.container,
+		Previous:  request.isPreviousContainer,
+		TailLines: new(int64(podlog.MaxLines)),
+	})
+	if strings.HasPrefix(tail.String(), podlog.MissingLogPrefix) {
+		return "", err // the container never started
+	}
+	return strings.ToValidUTF8(tail.String(), "�"), err
 }

@@ -55,7 +55,7 @@ func (o *workloadObject) mayAdmitNamespace() bool {
 func (cluster *clusterCache) updateNamespacePod(name objectName, pod *corev1.Pod) (changed []workloadRef) {
 	var identity *orchestrator.Identity
 	if pod != nil {
-		identity = cluster.claims.identityOf(pod)
+		identity = cluster.claims.IdentityOf(pod)
 	}
 	if !cluster.namespacePods.set(name, identity) {
 		return nil

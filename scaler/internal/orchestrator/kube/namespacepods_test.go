@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -25,11 +26,11 @@ func TestNamespacePodsCountFromStartToExit(t *testing.T) {
 		{"running", func(*corev1.Pod) {}, 1, false, true},
 		{"unready", func(p *corev1.Pod) { p.Status.Conditions = nil }, 1, false, false},
 		{"finished", func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }, 0, false, true},
-		{"stopping", deletedAt(containerStartTime), 1, false, true},
+		{"stopping", podtest.DeletedAt(podtest.StartTime), 1, false, true},
 		{"another namespace", func(p *corev1.Pod) { p.Namespace = "other"; p.Status.PodIP = "" }, 1, false, false},
 		{"address reassigned", func(p *corev1.Pod) { p.Namespace = "other" }, 0, false, true},
 	} {
-		pod := testPod(step.change)
+		pod := podtest.New(step.change)
 		pod.OwnerReferences = nil
 		changed := s.updateClaims(objectName{pod.Namespace, pod.Name}, pod)
 		w, _ := s.sessionCache.buildWorkload(db[0])

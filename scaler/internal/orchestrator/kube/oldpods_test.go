@@ -17,6 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -71,7 +72,7 @@ func TestWhichDeploymentsWaitForOldPods(t *testing.T) {
 	} {
 		cluster := newClusterCache("ns")
 		cluster.putObject(watchedObject(t, kindDeployment, "replicas: 0, "+c.spec, ""))
-		cluster.putPod(testPod())
+		cluster.putPod(podtest.New())
 		if got := cluster.buildWorkloads()[0].BlockingReplica(time.Now()) != ""; got != c.want {
 			t.Errorf("%s: waits is %t, want %t", c.spec, got, c.want)
 		}
@@ -81,7 +82,7 @@ func TestWhichDeploymentsWaitForOldPods(t *testing.T) {
 func TestPodCountsAsExitedTenSecondsAfterItsGracePeriod(t *testing.T) {
 	t.Parallel()
 	graceEnd := metav1.Unix(1e9, 0)
-	replica := replicaFromPodWithoutHints(testPod(func(p *corev1.Pod) { p.DeletionTimestamp = &graceEnd }))
+	replica := replicaFromPodWithoutHints(podtest.New(func(p *corev1.Pod) { p.DeletionTimestamp = &graceEnd }))
 	if !replica.MayBeRunning(graceEnd.Add(9*time.Second)) || replica.MayBeRunning(graceEnd.Add(10*time.Second)) {
 		t.Errorf("the deadline is %v after the grace period, want 10s", replica.ExitDeadline.Sub(graceEnd.Time))
 	}
@@ -96,11 +97,11 @@ func TestWakeWaitsForPodThatTheWatchHasNotShown(t *testing.T) {
 		pod  *corev1.Pod
 		want error
 	}{
-		"not deleted yet":  {testPod(), orchestrator.ErrReplicaStopping},
-		"terminating":      {testPod(graceEndsIn(time.Hour)), orchestrator.ErrReplicaStopping},
-		"on a dead node":   {testPod(graceEndsIn(-time.Hour)), nil},
-		"evicted":          {testPod(func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed }), nil},
-		"of another owner": {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), nil},
+		"not deleted yet":  {podtest.New(), orchestrator.ErrReplicaStopping},
+		"terminating":      {podtest.New(graceEndsIn(time.Hour)), orchestrator.ErrReplicaStopping},
+		"on a dead node":   {podtest.New(graceEndsIn(-time.Hour)), nil},
+		"evicted":          {podtest.New(func(p *corev1.Pod) { p.Status.Phase = corev1.PodFailed }), nil},
+		"of another owner": {podtest.New(func(p *corev1.Pod) { p.OwnerReferences = nil }), nil},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")

@@ -13,12 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
-
-// podTemplateHashLabel is the label that the Deployment controller puts on the pods of a ReplicaSet. Its value is also
-// the suffix of the ReplicaSet's name.
-const podTemplateHashLabel = "pod-template-hash"
 
 // podOwner returns the StatefulSet or Deployment that a pod belongs to. A ReplicaSet is named exactly
 // <deployment>-<hash>, so the Deployment is found without watching ReplicaSets.
@@ -31,7 +28,7 @@ func podOwner(pod *corev1.Pod) (workloadRef, bool) {
 	case kindStatefulSet:
 		return workloadRef{pod.Namespace, kindStatefulSet, controller.Name}, true
 	case "ReplicaSet":
-		hash := pod.Labels[podTemplateHashLabel]
+		hash := pod.Labels[podinfo.TemplateHashLabel]
 		if name, found := strings.CutSuffix(controller.Name, "-"+hash); found && hash != "" {
 			return workloadRef{pod.Namespace, kindDeployment, name}, true
 		}
@@ -43,11 +40,11 @@ func podOwner(pod *corev1.Pod) (workloadRef, bool) {
 // receive the function's calls. wasReady means that the pod has been seen ready since that container last
 // started.
 func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestrator.Replica {
-	status := containerStatus(pod, target.container)
+	status := podinfo.ContainerStatus(pod, target.container)
 	r := orchestrator.Replica{
 		Name:             pod.Name,
 		IncarnationID:    instanceID(pod, status),
-		Host:             podAddress(pod),
+		Host:             podinfo.Address(pod),
 		HasSharedAddress: pod.Spec.HostNetwork,
 		Ports:            podPorts(pod, target.port),
 		PortReason:       target.portSource,
@@ -66,21 +63,12 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 		r.ReadinessProbe, r.StartupProbe = edgeProbes(target.container, status, target.port)
 	}
 	r.Phase, r.NotReadyReason, r.Unschedulable = podPhase(pod, status, r.WasReady)
-	r.FailsToStart = r.Phase == orchestrator.Pending && stuckReason(pod) != ""
+	r.FailsToStart = r.Phase == orchestrator.Pending && podinfo.StuckReason(pod) != ""
 	setCause(&r, pod, target.container, status)
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}
 	return r
-}
-
-// podAddress returns a pod's IP, or "" if the pod has terminated: the IP stays in its status, but may have
-// been reassigned.
-func podAddress(pod *corev1.Pod) string {
-	if pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
-		return ""
-	}
-	return pod.Status.PodIP
 }
 
 // instanceID returns an ID that changes when a pod is recreated under the same name, or its container
@@ -178,32 +166,11 @@ func portNumber(c *corev1.Container, port intstr.IntOrString) uint32 {
 	return uint32(n)
 }
 
-func containerStatus(pod *corev1.Pod, container *corev1.Container) *corev1.ContainerStatus {
-	if container == nil {
-		return nil
-	}
-	for i := range pod.Status.ContainerStatuses {
-		if pod.Status.ContainerStatuses[i].Name == container.Name {
-			return &pod.Status.ContainerStatuses[i]
-		}
-	}
-	return nil
-}
-
-func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
-	for i := range pod.Status.Conditions {
-		if pod.Status.Conditions[i].Type == kind {
-			return &pod.Status.Conditions[i]
-		}
-	}
-	return nil
-}
-
 // wasReadySinceStart reports whether an unready pod was ready earlier, judging by its Ready condition having
 // turned false after its container started. A newly started scaler needs this, because it has not seen the
 // pod's history.
 func wasReadySinceStart(pod *corev1.Pod, status *corev1.ContainerStatus) bool {
-	ready := podCondition(pod, corev1.PodReady)
+	ready := podinfo.Condition(pod, corev1.PodReady)
 	return ready != nil && ready.Status == corev1.ConditionFalse && status != nil && status.State.Running != nil &&
 		ready.LastTransitionTime.After(status.State.Running.StartedAt.Time)
 }
@@ -222,13 +189,13 @@ func podPhase(
 	case pod.Status.Phase == corev1.PodSucceeded:
 		return orchestrator.TerminatingOrFailed, "its containers exited", false
 	}
-	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	if scheduled := podinfo.Condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return orchestrator.Pending, fmt.Sprintf("%s: %s",
 			scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
 	}
 	// Any stuck container may supply the detail, and keeps an unready pod Pending. status is that of the
 	// serving container, which must be running for the pod to receive calls.
-	detail = stuckReason(pod)
+	detail = podinfo.StuckReason(pod)
 	switch {
 	case status != nil && ((status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0) ||
 		status.State.Terminated != nil):
@@ -236,7 +203,7 @@ func podPhase(
 	case pod.Status.PodIP == "":
 		return orchestrator.Pending, detail, false
 	}
-	ready := podCondition(pod, corev1.PodReady)
+	ready := podinfo.Condition(pod, corev1.PodReady)
 	switch {
 	case ready != nil && ready.Status == corev1.ConditionTrue:
 		return orchestrator.Ready, "", false

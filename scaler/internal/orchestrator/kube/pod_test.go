@@ -11,48 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
-
-var containerStartTime = time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)
-
-// testPod returns a ready pod of the Deployment web at 10.0.0.1:8080, with the modifiers applied.
-func testPod(modifiers ...func(*corev1.Pod)) *corev1.Pod {
-	isController := true
-	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:       "ns",
-			Name:            "web-5d9f-abcde",
-			UID:             "u1",
-			Labels:          map[string]string{podTemplateHashLabel: "5d9f"},
-			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-5d9f", Controller: &isController}},
-		},
-		Spec: corev1.PodSpec{Containers: []corev1.Container{{
-			Name: "web", Ports: []corev1.ContainerPort{{ContainerPort: 8080}},
-			ReadinessProbe: &corev1.Probe{
-				ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/health", Port: intstr.FromInt32(8080)}},
-			},
-		}}},
-		Status: corev1.PodStatus{
-			Phase: corev1.PodRunning,
-			PodIP: "10.0.0.1",
-			Conditions: []corev1.PodCondition{
-				{Type: corev1.PodReady, Status: corev1.ConditionTrue}, {Type: corev1.PodScheduled, Status: corev1.ConditionTrue},
-			},
-			ContainerStatuses: []corev1.ContainerStatus{
-				{
-					Name: "web", State: corev1.ContainerState{
-						Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(containerStartTime)},
-					},
-				},
-			},
-		},
-	}
-	for _, modify := range modifiers {
-		modify(p)
-	}
-	return p
-}
 
 func notReadySince(when time.Time) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
@@ -85,30 +47,30 @@ func TestPodPhase(t *testing.T) {
 		wantUnschedulable bool
 		wantDetail        string
 	}{
-		"ready": {pod: testPod(), wantPhase: orchestrator.Ready, wantWasReady: true},
+		"ready": {pod: podtest.New(), wantPhase: orchestrator.Ready, wantWasReady: true},
 		"an address, not ready yet": {
-			pod: testPod(notReadySince(containerStartTime.Add(-time.Second))), wantPhase: orchestrator.Starting,
+			pod: podtest.New(notReadySince(podtest.StartTime.Add(-time.Second))), wantPhase: orchestrator.Starting,
 			wantDetail: "not ready yet",
 		},
 		"was ready": {
-			pod: testPod(notReadySince(containerStartTime.Add(time.Minute))), wantPhase: orchestrator.NotReady,
+			pod: podtest.New(notReadySince(podtest.StartTime.Add(time.Minute))), wantPhase: orchestrator.NotReady,
 			wantWasReady: true,
 			wantDetail:   "not ready yet",
 		},
 		"no address yet": {
-			pod:       testPod(notReadySince(containerStartTime), func(p *corev1.Pod) { p.Status.PodIP = "" }),
+			pod:       podtest.New(notReadySince(podtest.StartTime), func(p *corev1.Pod) { p.Status.PodIP = "" }),
 			wantPhase: orchestrator.Pending,
 		},
 		"terminating, though ready": {
-			pod:       testPod(func(p *corev1.Pod) { now := metav1.NewTime(containerStartTime); p.DeletionTimestamp = &now }),
+			pod:       podtest.New(func(p *corev1.Pod) { now := metav1.NewTime(podtest.StartTime); p.DeletionTimestamp = &now }),
 			wantPhase: orchestrator.TerminatingOrFailed, wantDetail: "terminating",
 		},
 		"evicted": {
-			pod:       testPod(func(p *corev1.Pod) { p.Status.Phase, p.Status.Reason = corev1.PodFailed, "Evicted" }),
+			pod:       podtest.New(func(p *corev1.Pod) { p.Status.Phase, p.Status.Reason = corev1.PodFailed, "Evicted" }),
 			wantPhase: orchestrator.TerminatingOrFailed, wantDetail: "failed: Evicted",
 		},
 		"unschedulable": {
-			pod: testPod(func(p *corev1.Pod) {
+			pod: podtest.New(func(p *corev1.Pod) {
 				p.Status = corev1.PodStatus{
 					Phase: corev1.PodPending,
 					Conditions: []corev1.PodCondition{{
@@ -119,19 +81,19 @@ func TestPodPhase(t *testing.T) {
 			}), wantPhase: orchestrator.Pending, wantUnschedulable: true, wantDetail: "Unschedulable: 0/1 nodes are available",
 		},
 		"an image that cannot be pulled": {
-			pod: testPod(withWaitingContainer("ImagePullBackOff", "no such image", 0)), wantPhase: orchestrator.Pending,
+			pod: podtest.New(withWaitingContainer("ImagePullBackOff", "no such image", 0)), wantPhase: orchestrator.Pending,
 			wantDetail: "container web: ImagePullBackOff: no such image",
 		},
 		"a long non-ASCII message": {
-			pod:       testPod(withWaitingContainer("ImagePullBackOff", strings.Repeat("é", 200), 0)),
+			pod:       podtest.New(withWaitingContainer("ImagePullBackOff", strings.Repeat("é", 200), 0)),
 			wantPhase: orchestrator.Pending, wantDetail: "container web: ImagePullBackOff: " + strings.Repeat("é", 133),
 		},
 		"crashes": {
-			pod: testPod(withWaitingContainer("CrashLoopBackOff", "", 3)), wantPhase: orchestrator.Pending,
+			pod: podtest.New(withWaitingContainer("CrashLoopBackOff", "", 3)), wantPhase: orchestrator.Pending,
 			wantDetail: "container web: CrashLoopBackOff",
 		},
 		"another container crashes": {
-			pod: testPod(notReadySince(containerStartTime.Add(-time.Second)), func(p *corev1.Pod) {
+			pod: podtest.New(notReadySince(podtest.StartTime.Add(-time.Second)), func(p *corev1.Pod) {
 				p.Status.ContainerStatuses = append(p.Status.ContainerStatuses, corev1.ContainerStatus{
 					Name: "side",
 					State: corev1.ContainerState{
@@ -166,8 +128,8 @@ func TestPodPhase(t *testing.T) {
 
 func TestContainerRestartChangesInstance(t *testing.T) {
 	t.Parallel()
-	restarted := testPod(func(p *corev1.Pod) { p.Status.ContainerStatuses[0].RestartCount = 1 })
-	if a, b := replicaFromPodWithoutHints(testPod()).IncarnationID,
+	restarted := podtest.New(func(p *corev1.Pod) { p.Status.ContainerStatuses[0].RestartCount = 1 })
+	if a, b := replicaFromPodWithoutHints(podtest.New()).IncarnationID,
 		replicaFromPodWithoutHints(restarted).IncarnationID; a == b {
 		t.Errorf("both instances are %q", a)
 	}
@@ -195,74 +157,74 @@ func TestPortsAndProbes(t *testing.T) {
 		wantProbePath    string
 		wantNoEarlyProbe bool
 	}{
-		"one port": {pod: testPod(), wantPorts: []uint32{8080}, wantProbePath: "/health"},
+		"one port": {pod: podtest.New(), wantPorts: []uint32{8080}, wantProbePath: "/health"},
 		"only a probe": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), wantPorts: []uint32{8080},
+			pod: podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), wantPorts: []uint32{8080},
 			wantProbePath: "/health",
 		},
 		"no port": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }),
+			pod: podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }),
 		},
 		"no probe": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }), wantPorts: []uint32{8080},
+			pod: podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }), wantPorts: []uint32{8080},
 		},
 		"exec": {
-			pod: testPod(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), wantPorts: []uint32{8080},
+			pod: podtest.New(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), wantPorts: []uint32{8080},
 			wantNoEarlyProbe: true,
 		},
 		"gRPC": {
-			pod: testPod(withProbe(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 8080}})), wantPorts: []uint32{8080},
+			pod: podtest.New(withProbe(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 8080}})), wantPorts: []uint32{8080},
 			wantNoEarlyProbe: true,
 		},
 		"TCP": {
-			pod:       testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(8080)}})),
+			pod:       podtest.New(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(8080)}})),
 			wantPorts: []uint32{8080},
 		},
 		"TCP on another port": {
-			pod:       testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}})),
+			pod:       podtest.New(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}})),
 			wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"HTTPS": {
-			pod: testPod(withProbe(corev1.ProbeHandler{
+			pod: podtest.New(withProbe(corev1.ProbeHandler{
 				HTTPGet: &corev1.HTTPGetAction{Scheme: "HTTPS", Port: intstr.FromInt32(8080)},
 			})), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"a header": {
-			pod: testPod(withProbe(corev1.ProbeHandler{
+			pod: podtest.New(withProbe(corev1.ProbeHandler{
 				HTTPGet: &corev1.HTTPGetAction{HTTPHeaders: []corev1.HTTPHeader{{Name: "Host"}}, Port: intstr.FromInt32(8080)},
 			})), wantPorts: []uint32{8080}, wantProbePath: "/",
 		},
 		"success threshold of 2": {
-			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.SuccessThreshold = 2 }),
+			pod:       podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.SuccessThreshold = 2 }),
 			wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"initialDelaySeconds is ignored": {
-			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds = 30 }),
+			pod:       podtest.New(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds = 30 }),
 			wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"HTTP on another port": {
-			pod: testPod(withProbe(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "up", Port: intstr.FromInt32(9)}}),
+			pod: podtest.New(withProbe(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "up", Port: intstr.FromInt32(9)}}),
 				func(
 					p *corev1.Pod,
 				) {
 					p.Spec.Containers[0].Ports[0].Name = "http"
 				}), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
-		"a readiness gate": {pod: testPod(withReadinessGate), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
+		"a readiness gate": {pod: podtest.New(withReadinessGate), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
 		"a second container with a probe": {
-			pod: testPod(func(p *corev1.Pod) {
+			pod: podtest.New(func(p *corev1.Pod) {
 				p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", ReadinessProbe: &corev1.Probe{}})
 			}), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
-		"a probed sidecar": {pod: testPod(withProbedSidecar), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
+		"a probed sidecar": {pod: podtest.New(withProbedSidecar), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
 		"a second container without a probe": {
-			pod: testPod(func(p *corev1.Pod) {
+			pod: podtest.New(func(p *corev1.Pod) {
 				p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "log"})
 			}),
 			wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"UDP ports are ignored": {
-			pod: testPod(func(p *corev1.Pod) {
+			pod: podtest.New(func(p *corev1.Pod) {
 				p.Spec.Containers[0].Ports = []corev1.ContainerPort{
 					{Name: "web", ContainerPort: 53, Protocol: corev1.ProtocolUDP}, {Name: "http", ContainerPort: 80},
 				}
@@ -270,7 +232,7 @@ func TestPortsAndProbes(t *testing.T) {
 			wantPorts: []uint32{80}, wantNoEarlyProbe: true,
 		},
 		"port named http in the second container": {
-			pod: testPod(func(p *corev1.Pod) {
+			pod: podtest.New(func(p *corev1.Pod) {
 				p.Spec.Containers[0].ReadinessProbe = nil
 				p.Spec.Containers = append(p.Spec.Containers, corev1.Container{
 					Name:  "b",
@@ -327,14 +289,14 @@ func TestStartupProbeRunsFirst(t *testing.T) {
 		pod                        *corev1.Pod
 		wantReadiness, wantStartup *function.Health
 	}{
-		"both by HTTP": {testPod(withStartupProbe(httpProbe("/started"))), &function.Health{Path: "/health"},
+		"both by HTTP": {podtest.New(withStartupProbe(httpProbe("/started"))), &function.Health{Path: "/health"},
 			&function.Health{Path: "/started"}},
-		"startup probe only": {testPod(withStartupProbe(httpProbe("/started")), withoutReadinessProbe),
+		"startup probe only": {podtest.New(withStartupProbe(httpProbe("/started")), withoutReadinessProbe),
 			&function.Health{Path: "/started"}, nil},
-		"exec startup probe": {testPod(withStartupProbe(execProbe)), nil, nil},
-		"startup probe has succeeded": {testPod(withStartupProbe(execProbe), withStartupPassed),
+		"exec startup probe": {podtest.New(withStartupProbe(execProbe)), nil, nil},
+		"startup probe has succeeded": {podtest.New(withStartupProbe(execProbe), withStartupPassed),
 			&function.Health{Path: "/health"}, nil},
-		"startup probe on another container": {testPod(func(p *corev1.Pod) {
+		"startup probe on another container": {podtest.New(func(p *corev1.Pod) {
 			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", StartupProbe: execProbe})
 		}), nil, nil},
 	} {
@@ -352,18 +314,18 @@ func TestPodOwner(t *testing.T) {
 		pod  *corev1.Pod
 		want workloadRef
 	}{
-		"a Deployment": {testPod(), workloadRef{"ns", kindDeployment, "web"}},
-		"a Deployment whose name ends with the hash": {testPod(func(p *corev1.Pod) {
-			p.Labels[podTemplateHashLabel] = "b"
+		"a Deployment": {podtest.New(), workloadRef{"ns", kindDeployment, "web"}},
+		"a Deployment whose name ends with the hash": {podtest.New(func(p *corev1.Pod) {
+			p.Labels[podinfo.TemplateHashLabel] = "b"
 			p.OwnerReferences[0].Name = "a-b-b"
 		}), workloadRef{"ns", kindDeployment, "a-b"}},
-		"a standalone ReplicaSet": {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), workloadRef{}},
-		"a name with a different suffix": {testPod(func(p *corev1.Pod) {
+		"a standalone ReplicaSet": {podtest.New(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), workloadRef{}},
+		"a name with a different suffix": {podtest.New(func(p *corev1.Pod) {
 			p.OwnerReferences[0].Name = "web-5d9"
 		}), workloadRef{}},
-		"no owner": {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
-		"a Job":    {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
-		"a StatefulSet": {testPod(func(p *corev1.Pod) {
+		"no owner": {podtest.New(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
+		"a Job":    {podtest.New(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
+		"a StatefulSet": {podtest.New(func(p *corev1.Pod) {
 			p.OwnerReferences = []metav1.OwnerReference{{Kind: kindStatefulSet, Name: "db", Controller: &isController}}
 		}), workloadRef{"ns", kindStatefulSet, "db"}},
 	} {
@@ -377,13 +339,13 @@ func TestPodOwner(t *testing.T) {
 func TestTrimPodKeepsUsedFields(t *testing.T) {
 	t.Parallel()
 	for name, pod := range map[string]*corev1.Pod{
-		"ready": testPod(), "crashes": testPod(withWaitingContainer("CrashLoopBackOff", "x", 3)),
-		"was ready": testPod(notReadySince(containerStartTime.Add(time.Minute))),
-		"gated":     testPod(withReadinessGate), "has a sidecar": testPod(withProbedSidecar),
+		"ready": podtest.New(), "crashes": podtest.New(withWaitingContainer("CrashLoopBackOff", "x", 3)),
+		"was ready": podtest.New(notReadySince(podtest.StartTime.Add(time.Minute))),
+		"gated":     podtest.New(withReadinessGate), "has a sidecar": podtest.New(withProbedSidecar),
 	} {
 		want := replicaFromPodWithoutHints(pod)
 		wantOwner, _ := podOwner(pod)
-		trimmed, err := trimPod(pod.DeepCopy())
+		trimmed, err := podinfo.Trim(pod.DeepCopy())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -97,8 +98,8 @@ func (cluster *clusterCache) readyPods(o *workloadObject) (ready []*corev1.Pod) 
 	pods := cluster.podsByOwner[o.workloadRef]
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name].pod
-		condition := podCondition(pod, corev1.PodReady)
-		if condition != nil && condition.Status == corev1.ConditionTrue && pod.DeletionTimestamp == nil && !hasExited(pod) {
+		condition := podinfo.Condition(pod, corev1.PodReady)
+		if condition != nil && condition.Status == corev1.ConditionTrue && pod.DeletionTimestamp == nil && !podinfo.HasExited(pod) {
 			ready = append(ready, pod)
 		}
 	}

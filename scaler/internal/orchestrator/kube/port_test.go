@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 // testContainer returns a container with an optional readiness probe on probePort. ports alternates names and
@@ -206,7 +208,7 @@ func TestPortSelection(t *testing.T) {
 			for _, s := range test.services {
 				cluster.putService(s)
 			}
-			cluster.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
+			cluster.putPod(podtest.New(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
 			w, _ := cluster.buildWorkload(o.workloadRef)
 			r := w.Replicas[0]
 			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.wantPort || r.PortReason != test.wantReason {
@@ -225,7 +227,7 @@ func TestForbiddenServicesCauseWarning(t *testing.T) {
 		cluster := newClusterCache("ns")
 		cluster.servicesForbidden[test.forbiddenNamespace] = true
 		cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation}))
-		cluster.putPod(testPod())
+		cluster.putPod(podtest.New())
 		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if len(w.DriverWarnings) != test.wantWarnings {
 			t.Errorf("%+v: DriverWarnings = %q, want %d", test, w.DriverWarnings, test.wantWarnings)
@@ -248,7 +250,7 @@ func TestPortFollowsServiceChanges(t *testing.T) {
 	o.containerNames = []string{"web"}
 	cluster.putObject(o)
 	cluster.putObject(testDeployment("other", 1, 1, nil))
-	cluster.putPod(testPod())
+	cluster.putPod(podtest.New())
 	selectedPort := func() uint32 {
 		w, _ := cluster.buildWorkload(o.workloadRef)
 		return w.Replicas[0].Ports[0]

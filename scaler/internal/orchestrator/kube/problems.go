@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -80,7 +81,7 @@ func (cluster *clusterCache) startFailure(o *workloadObject) string {
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name].pod
 		phase, detail, unschedulable := podPhase(pod, nil, false)
-		if phase == orchestrator.Pending && (unschedulable || stuckReason(pod) != "") {
+		if phase == orchestrator.Pending && (unschedulable || podinfo.StuckReason(pod) != "") {
 			return "Pod " + name + ": " + detail
 		}
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -163,7 +165,7 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 	d.cacheAndPublish(testDeployment("web", 3, 1, nil))
 	expectEvents("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
-		pod := testPod()
+		pod := podtest.New()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
@@ -209,10 +211,10 @@ func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ apiVersion, kind, owner, label, want string }{
-		{"apps/v1", "ReplicaSet", "web-5d9f", rolloutHashLabel, "Rollout ns/web "},
+		{"apps/v1", "ReplicaSet", "web-5d9f", podinfo.RolloutHashLabel, "Rollout ns/web "},
 		{"apps/v1", "DaemonSet", "web", "", "DaemonSet ns/web "},
 		{"apps.kruise.io/v1beta1", "StatefulSet", "web", "", "apps.kruise.io"},
-		{"apps/v1", "ReplicaSet", "web-5d9f", podTemplateHashLabel, ""},
+		{"apps/v1", "ReplicaSet", "web-5d9f", podinfo.TemplateHashLabel, ""},
 	} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace:   "ns",
@@ -223,7 +225,7 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 				{APIVersion: c.apiVersion, Kind: c.kind, Name: c.owner, Controller: new(true)},
 			},
 		}}
-		if _, err := trimPod(pod); err != nil {
+		if _, err := podinfo.Trim(pod); err != nil {
 			t.Fatal(err)
 		}
 		d := offlineDriver()

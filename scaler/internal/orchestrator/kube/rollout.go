@@ -6,6 +6,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 )
 
 const unfinishedRolloutReason = "its rollout is unfinished and only old pods are ready, which a wake would not bring " +
@@ -59,7 +60,7 @@ func (cluster *clusterCache) podRevisions(o *workloadObject, replicas []orchestr
 			continue
 		}
 		labels := cluster.podsByOwner[o.workloadRef][replica.Name].pod.Labels
-		revision := cmp.Or(labels[podTemplateHashLabel], labels[appsv1.StatefulSetRevisionLabel])
+		revision := cmp.Or(labels[podinfo.TemplateHashLabel], labels[appsv1.StatefulSetRevisionLabel])
 		pods := revisions[revision]
 		pods.anyReady = pods.anyReady || replica.Phase == orchestrator.Ready
 		pods.anySchedulable = pods.anySchedulable || !replica.Unschedulable

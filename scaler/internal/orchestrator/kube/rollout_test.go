@@ -8,14 +8,17 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 // rolloutPod returns a pod of the function web. description is "REVISION:STATE".
 func rolloutPod(kind string, index int, description string) *corev1.Pod {
 	revision, state, _ := strings.Cut(description, ":")
-	pod := testPod()
+	pod := podtest.New()
 	pod.Name = fmt.Sprint("web-", index)
-	pod.Labels[podTemplateHashLabel] = revision
+	pod.Labels[podinfo.TemplateHashLabel] = revision
 	pod.OwnerReferences[0].Name = "web-" + revision
 	if kind == kindStatefulSet {
 		pod.Labels = map[string]string{appsv1.StatefulSetRevisionLabel: revision}
@@ -32,7 +35,7 @@ func rolloutPod(kind string, index int, description string) *corev1.Pod {
 			{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable},
 		}
 	}
-	return trimmed(trimPod, pod)
+	return trimmed(podinfo.Trim, pod)
 }
 
 func TestRolloutKeepsFunctionAwakeWhileOnlyOldPodsAreReady(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
@@ -166,7 +167,7 @@ func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, op
 	if newest == nil {
 		return nil // no pod has been created yet
 	}
-	return d.copyLogAndMapErrors(ctx, w, name, j.Namespace, newest.Name, newPodLogOptions(mainContainerName(j), options))
+	return d.podLogs.CopyAndMapErrors(ctx, w, name, j.Namespace, newest.Name, podlog.NewOptions(mainContainerName(j), options))
 }
 
 // newestPod returns the pod of a run's latest attempt, or nil.
@@ -177,24 +178,6 @@ func newestPod(pods map[string]*corev1.Pod) (newest *corev1.Pod) {
 		}
 	}
 	return newest
-}
-
-// copyLogAndMapErrors calls copyLog and maps its errors to those of package orchestrator. A container that
-// has not started yet counts as having an empty log. runOrFunction is the name to use in errors.
-func (d *Driver) copyLogAndMapErrors(
-	ctx context.Context, w io.Writer, runOrFunction, namespace, pod string, options *corev1.PodLogOptions,
-) error {
-	err := d.copyLog(ctx, w, namespace, pod, options)
-	switch {
-	case err == nil, apierrors.IsBadRequest(err): // BadRequest means that the container has not started
-		return nil
-	case apierrors.IsNotFound(err):
-		return fmt.Errorf("read the output of %s: %w: its pod is gone", runOrFunction, orchestrator.ErrNotFound)
-	case apiclient.IsForbidden(err):
-		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s",
-			runOrFunction, orchestrator.ErrRefused, namespace, outputPermission)
-	}
-	return fmt.Errorf("read the output of %s: %w: %w", runOrFunction, orchestrator.ErrUnreachable, err)
 }
 
 // CopyReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
@@ -225,7 +208,7 @@ func (d *Driver) CopyReplicaOutput(
 			mainContainer = name
 		}
 	}
-	return copyPodLog(w, pod, mainContainer, options, func(w io.Writer, podOptions *corev1.PodLogOptions) error {
-		return d.copyLogAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, podOptions)
+	return podlog.CopyWithCrashes(w, pod, mainContainer, options, func(w io.Writer, podOptions *corev1.PodLogOptions) error {
+		return d.podLogs.CopyAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, podOptions)
 	})
 }

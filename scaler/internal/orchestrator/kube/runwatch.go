@@ -21,6 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
@@ -42,8 +44,7 @@ const (
 // The RBAC rules, as YAML, that the scaler's Role needs to run jobs.
 const (
 	jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
-		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + outputPermission
-	outputPermission = `- {apiGroups: [""], resources: [pods/log], verbs: [get]}`
+		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + podlog.Permission
 )
 
 var _ orchestrator.Runner = (*Driver)(nil)
@@ -292,7 +293,7 @@ func (s *jobWatchSession) startInformers(
 				apiclient.InformerSpec{
 					ResourceClient: pods,
 					ExampleObject:  &corev1.Pod{},
-					Trim:           trimPod,
+					Trim:           podinfo.Trim,
 				},
 				func(o any) { s.putPod(o.(*corev1.Pod), false) },
 				func(namespace, name string) {
@@ -359,7 +360,7 @@ func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	run.Namespace = j.Namespace
 	priorAttempts, _ := strconv.Atoi(j.Labels[labelPriorAttempts]) // 0 without the label
 	run.Attempts += priorAttempts
-	run.Identity = s.claims.Load().identityOf(s.podsOfRun(j.Namespace, name)...)
+	run.Identity = s.claims.Load().IdentityOf(s.podsOfRun(j.Namespace, name)...)
 	isUnexplained := run.Detail == "" && run.Phase == orchestrator.RunPending
 	if reason := s.eventReasons[name]; reason != "" && (isUnexplained || run.Phase == orchestrator.RunRetrying) {
 		run.Detail = strings.TrimPrefix(run.Detail+"; "+reason, "; ")
@@ -461,7 +462,7 @@ func (s *jobWatchSession) removeKubeJob(_, name string) {
 	defer s.runMu.Unlock()
 	if j := s.kubeJobs[name]; j != nil && s.snapshotDelivered {
 		s.publishLastOutput(name)
-		s.deletedRuns[name] = deletedRun{j.Labels[labelJobName], j.Namespace, time.Now().Add(garbageCollectionTimeout)}
+		s.deletedRuns[name] = deletedRun{j.Labels[podinfo.JobNameLabel], j.Namespace, time.Now().Add(podinfo.GarbageCollectionTimeout)}
 	}
 	delete(s.kubeJobs, name)
 	delete(s.outputs, name)
@@ -515,7 +516,7 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 	missingReason := ""
 	switch {
 	case apiclient.IsForbidden(err):
-		missingReason = "the scaler has no permission to read its output: add to its Role " + outputPermission
+		missingReason = "the scaler has no permission to read its output: add to its Role " + podlog.Permission
 	case apierrors.IsNotFound(err):
 		missingReason = "its pod was deleted before its output was read"
 	case err != nil:
@@ -575,7 +576,7 @@ func (s *jobWatchSession) unexplainedRuns() map[string]events.Object {
 				Name:      j.Name,
 			}
 		}
-		owner := [2]string{j.Namespace, j.Labels[labelJobName]}
+		owner := [2]string{j.Namespace, j.Labels[podinfo.JobNameLabel]}
 		for _, pod := range s.pods[j.Name] {
 			reason, _ := pendingReason(pod)
 			isUnexplained := pod.Status.Phase == corev1.PodPending && reason == ""

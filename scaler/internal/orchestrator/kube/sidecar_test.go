@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 )
 
 // A Service may target an authenticating proxy in a sidecar, which calls sent straight to the application
@@ -23,7 +24,7 @@ func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 	migration := testContainer("migrate", intstr.IntOrString{}, "proxy", 1)
 	app := testContainer("app", intstr.IntOrString{}, "http", 8080)
 	app.Ports = append(app.Ports, corev1.ContainerPort{Name: "proxy", ContainerPort: 53, Protocol: corev1.ProtocolUDP})
-	pod, err := trimPod(&corev1.Pod{
+	pod, err := podinfo.Trim(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "web"},
 		Spec:       corev1.PodSpec{InitContainers: []corev1.Container{migration, proxy}, Containers: []corev1.Container{app}},
 	})
@@ -44,7 +45,7 @@ func TestNoProbeDuringPostStartHook(t *testing.T) {
 	c.Lifecycle = &corev1.Lifecycle{
 		PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm-up"}}},
 	}
-	pod, err := trimPod(&corev1.Pod{
+	pod, err := podinfo.Trim(&corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "web"},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{c}},
 	})

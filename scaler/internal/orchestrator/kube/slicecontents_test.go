@@ -10,6 +10,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
@@ -93,10 +95,10 @@ func newServedFixture() *routingFixture {
 }
 
 func (f *routingFixture) addPod(name string, changes ...func(*corev1.Pod)) {
-	pod := testPod(changes...)
+	pod := podtest.New(changes...)
 	pod.Name = name
 	pod.Status.PodIPs = []corev1.PodIP{{IP: pod.Status.PodIP}}
-	f.putPod(trimmed(trimPod, pod))
+	f.putPod(trimmed(podinfo.Trim, pod))
 }
 
 // expectSteps checks what the Service lists after each pass of the leader, and that no scaler has more to write.
@@ -156,7 +158,7 @@ func TestServiceFollowsPodsOfFormerFunction(t *testing.T) {
 	f.expectSteps(t, "edge:21000 pod:80", "pod:80")
 	f.report("edge")
 	f.addPod("next")
-	f.addPod("pod", deletedAt(f.now))
+	f.addPod("pod", podtest.DeletedAt(f.now))
 	f.expectSteps(t, "next:80")
 	f.putObject(testDeployment("web", 2, 1, map[string]string{
 		function.AnnotationFunction: "false", "SlimFas/RequireKey": "true",
@@ -198,7 +200,7 @@ func TestRepeatedHandoverUsesCurrentPodsAndOverride(t *testing.T) {
 	f.routing.handover = &override.Handover{Since: 1, OpensRestricted: true}
 	f.expectSteps(t, "edge:21000 pod:80", "pod:80")
 	f.addPod("next")
-	f.addPod("pod", deletedAt(f.now))
+	f.addPod("pod", podtest.DeletedAt(f.now))
 	f.routing.handover = &override.Handover{Since: 2, OpensRestricted: true}
 	f.expectSteps(t, "edge:21000 next:80", "next:80")
 	f.routing.handover = &override.Handover{Since: 3}

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -89,7 +90,7 @@ func sumRequests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
 			addRequest(&pod.Containers[i].Resources)
 		}
 		for i := range pod.InitContainers {
-			if c := &pod.InitContainers[i]; isSidecar(c) {
+			if c := &pod.InitContainers[i]; podinfo.IsSidecar(c) {
 				addRequest(&c.Resources)
 			}
 		}

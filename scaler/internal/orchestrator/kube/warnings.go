@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -23,9 +24,6 @@ const (
 	resetWindow         = time.Hour
 	// maxRecordedChanges is how many changes of each function's replica count are kept.
 	maxRecordedChanges = 16
-
-	// rolloutHashLabel is the label with the pod template hash that Argo Rollouts puts on its pods.
-	rolloutHashLabel = "rollouts-pod-template-hash"
 )
 
 // replicaChange is one change of a function's spec.replicas.
@@ -214,7 +212,7 @@ func (cluster *clusterCache) recordUnscalableOwner(pod *corev1.Pod) {
 			}
 			owner.kind += " (" + controller.APIVersion + ")" // such as OpenKruise's StatefulSet
 		}
-		if hash := pod.Labels[rolloutHashLabel]; hash != "" && controller.Kind == "ReplicaSet" {
+		if hash := pod.Labels[podinfo.RolloutHashLabel]; hash != "" && controller.Kind == "ReplicaSet" {
 			owner.kind, owner.name = "Rollout", strings.TrimSuffix(controller.Name, "-"+hash)
 		}
 	}

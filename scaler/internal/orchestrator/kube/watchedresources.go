@@ -9,6 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 )
 
 // watchedResource describes how one resource type is watched in one namespace.
@@ -40,7 +41,7 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				},
 				isRequired:    true,
 				exampleObject: &corev1.Pod{},
-				trim:          trimPod,
+				trim:          podinfo.Trim,
 				put: func(s *watchSession, o any) []workloadRef {
 					pod := o.(*corev1.Pod)
 					return appendMissing(s.updateClaims(objectName{pod.Namespace, pod.Name}, pod), s.sessionCache.putPod(pod))

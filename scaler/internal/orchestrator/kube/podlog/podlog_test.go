@@ -1,4 +1,4 @@
-package kube
+package podlog
 
 import (
 	"io"
@@ -19,7 +19,7 @@ func TestLogOptionsBecomeQueryParameters(t *testing.T) {
 		{Follow: true, Timestamps: true, Since: time.Unix(60, 5)}: "container=web&follow=true&" +
 			"sinceTime=1970-01-01T00%3A01%3A00Z&tailLines=0&timestamps=true",
 	} {
-		query, err := apiclient.ParameterCodec().EncodeParameters(newPodLogOptions("web", options), corev1.SchemeGroupVersion)
+		query, err := apiclient.ParameterCodec().EncodeParameters(NewOptions("web", options), corev1.SchemeGroupVersion)
 		if err != nil || query.Encode() != want {
 			t.Errorf("%+v: got %s, %v; want %s", options, query.Encode(), err, want)
 		}
@@ -65,8 +65,20 @@ func TestPodLogIncludesCrashedContainers(t *testing.T) {
 			{Name: "web", State: tt.main, LastTerminationState: tt.lastMain},
 		}
 		var got strings.Builder
-		if err := copyPodLog(&got, &pod, "web", tt.options, read); err != nil || got.String() != tt.want {
-			t.Errorf("%s: copyPodLog() wrote %q, %v; want %q", tt.name, &got, err, tt.want)
+		if err := CopyWithCrashes(&got, &pod, "web", tt.options, read); err != nil || got.String() != tt.want {
+			t.Errorf("%s: CopyWithCrashes() wrote %q, %v; want %q", tt.name, &got, err, tt.want)
 		}
+	}
+}
+
+func TestTailBufferKeepsLastBytes(t *testing.T) {
+	var tail TailBuffer
+	for range 3 {
+		if _, err := tail.Write([]byte(strings.Repeat("a", maxOutputBytes/2) + "b")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(tail.data) != maxOutputBytes || tail.data[maxOutputBytes-1] != 'b' {
+		t.Errorf("%d bytes are kept", len(tail.data))
 	}
 }
