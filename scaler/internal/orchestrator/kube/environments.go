@@ -8,12 +8,16 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/jobs"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 var _ orchestrator.EnvironmentLister = (*Driver)(nil)
 
-const kindCronJob = "CronJob"
+const (
+	kindCronJob = "CronJob"
+	kindJob     = "Job"
+)
 
 // environments tracks the namespaces that are environments. It is part of a clusterCache, and stays empty if a single
 // namespace is watched.
@@ -156,7 +160,7 @@ func (d *Driver) cronJobResources() (resources []watchedResource) {
 		return nil
 	}
 	namespaces := d.scope.Watched
-	if namespaces[0] == "" && d.scope.Own != "" { // see jobNamespaces
+	if namespaces[0] == "" && d.scope.Own != "" { // see jobNamespaces in package jobs
 		namespaces = []string{"", d.scope.Own}
 	}
 	for _, namespace := range namespaces {
@@ -187,5 +191,5 @@ func trimCronJobToMetadata(object any) (any, error) {
 	if c, ok := object.(*batchv1.CronJob); ok {
 		c.Spec = batchv1.CronJobSpec{}
 	}
-	return trimCronJob(object)
+	return jobs.TrimCronJob(object)
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/jobs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -73,16 +73,13 @@ type Driver struct {
 	permissions    *apiclient.Permissions
 	client         *apiclient.Client // for watches and scaling
 	leaseAPIClient *apiclient.Client // for the Lease and Secrets
-	jobClient      *apiclient.Client
+	jobs           *jobs.Runner
 	podLogs        podlog.Reader
 	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
-	configuredJobs job.Configurations
-	jobProblems    []string
 	log            *slog.Logger
-	claims         atomic.Pointer[podinfo.AddressClaims] // those of cluster, for the watch of jobs
-	handover       atomic.Pointer[override.Handover]     // see serviceState
+	handover       atomic.Pointer[override.Handover] // see serviceState
 	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
 	mu                 sync.Mutex
@@ -100,9 +97,6 @@ type Driver struct {
 	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
 	routingChanged      notify.Signal // wakes RouteServices
 	events              *events.Recorder
-
-	runMu          sync.Mutex       // may be taken while mu is held, but not the reverse
-	activeJobWatch *jobWatchSession // the watch of jobs; nil until its first listing completes
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -130,8 +124,6 @@ func New(options Options) (*Driver, error) {
 		informers:           &apiclient.Informers{},
 		permissions:         apiclient.NewPermissions(log),
 		log:                 log,
-		configuredJobs:      options.Jobs,
-		jobProblems:         options.JobProblems,
 		publishedWorkloads:  map[workloadRef]bool{},
 		forbiddenSince:      map[string]time.Time{},
 		deletionCostSetAt:   map[string]time.Time{},
@@ -150,11 +142,21 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.jobClient, err = apiclient.New(config, jobQPS, jobBurst, 0)
+	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err
 	}
-	d.podLogs = podlog.Reader{Client: d.jobClient}
+	d.podLogs = podlog.Reader{Client: jobClient}
+	d.jobs = jobs.NewRunner(jobs.Options{
+		Scope:        d.scope,
+		Client:       jobClient,
+		SharedClient: d.client,
+		Informers:    d.informers,
+		Permissions:  d.permissions,
+		Configured:   options.Jobs,
+		Problems:     options.JobProblems,
+		Log:          log,
+	})
 	d.eventSender.Client, err = apiclient.New(config, events.QPS, events.QPS, apiclient.RequestTimeout)
 	if err != nil {
 		return nil, err

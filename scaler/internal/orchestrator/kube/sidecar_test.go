@@ -1,16 +1,12 @@
 package kube
 
 import (
-	"errors"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 )
 
@@ -60,24 +56,6 @@ func TestNoProbeDuringPostStartHook(t *testing.T) {
 	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{Started: &started},
 		8080); readinessProbe == nil {
 		t.Error("no probe after the hook")
-	}
-}
-
-func TestWebhookDenialFailsRun(t *testing.T) {
-	t.Parallel()
-	d := &Driver{}
-	webhookErr := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
-		errors.New(`admission webhook "policy.example.com" denied the request: containers cannot run as root`))
-	if err := d.classifyStartError(webhookErr, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
-		t.Errorf("got %v, want ErrRefused", err)
-	}
-	for text, want := range map[string]bool{
-		`jobs.batch is forbidden: User "system:serviceaccount:slimfaas:scaler" cannot create resource "jobs" in API group "batch"`: true,
-		`jobs.batch "r" is forbidden: admission webhook "x" denied the request: User "a" cannot do that`:                           false,
-	} {
-		if isRBACDenial(text) != want {
-			t.Errorf("isRBACDenial = %v for %s", !want, text)
-		}
 	}
 }
 

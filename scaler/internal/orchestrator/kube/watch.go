@@ -104,8 +104,7 @@ func (s *watchSession) publishSnapshot() {
 	s.keepNamespacesIfForbidden()
 	s.sessionCache.inheritEnvironments(s.cluster)
 	s.cluster = s.sessionCache
-	s.claims.Store(s.cluster.claims)
-	s.republishRuns()
+	s.jobs.SetAddressClaims(s.cluster.claims)
 	workloads := s.cluster.buildWorkloads()
 	clear(s.publishedWorkloads)
 	for r := range s.cluster.workloads {

@@ -1,4 +1,4 @@
-package kube
+package jobs
 
 import (
 	"strings"
@@ -13,8 +13,11 @@ import (
 )
 
 func TestJobIsFoundOnlyInItsNamespace(t *testing.T) {
-	s := &jobWatchSession{
-		Driver:   &Driver{scope: apiclient.Scope{Own: "sys", Watched: []string{""}}, configuredJobs: job.Configurations{"etl": {}}},
+	s := &session{
+		catalog: catalog{
+			scope:          apiclient.Scope{Own: "sys", Watched: []string{""}},
+			configuredJobs: job.Configurations{"etl": {}},
+		},
 		cronJobs: map[string]*batchv1.CronJob{},
 	}
 	for namespace, name := range map[string]string{"dev": "etl", "sys": "etl.prod", "prod": "db"} {

@@ -1,4 +1,4 @@
-package kube
+package jobs
 
 import (
 	"cmp"
@@ -180,8 +180,11 @@ func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
 	if len(errs) > 0 {
 		t.Fatalf("ParseConfigurations() reported %v, want no errors", errs)
 	}
-	s := &jobWatchSession{
-		Driver:   &Driver{scope: apiclient.Scope{Own: "shop", Watched: []string{"shop"}}, configuredJobs: configured},
+	s := &session{
+		catalog: catalog{
+			scope:          apiclient.Scope{Own: "shop", Watched: []string{"shop"}},
+			configuredJobs: configured,
+		},
 		cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()},
 	}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {

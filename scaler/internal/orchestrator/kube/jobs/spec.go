@@ -1,4 +1,4 @@
-package kube
+package jobs
 
 import (
 	"cmp"
@@ -514,8 +514,8 @@ func describeMemoryLimit(limit quantity.Quantity) string {
 	return text + "; raise the job's resources.limits.memory"
 }
 
-// trimCronJob and trimJob are informer transforms that drop the fields the driver does not read.
-func trimCronJob(object any) (any, error) {
+// TrimCronJob and trimJob are informer transforms that drop the fields the driver does not read.
+func TrimCronJob(object any) (any, error) {
 	if c, ok := object.(*batchv1.CronJob); ok {
 		c.Status = batchv1.CronJobStatus{}
 		if !job.IsJob(c.Annotations) {

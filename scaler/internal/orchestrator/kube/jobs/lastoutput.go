@@ -1,4 +1,4 @@
-package kube
+package jobs
 
 import (
 	"context"
@@ -46,19 +46,12 @@ func (o *lastOutput) text() string {
 }
 
 // keepLastOutput starts reading the log of an unfinished run that is about to be deleted, unless it has already.
-func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[string]*corev1.Pod) {
+func (r *Runner) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[string]*corev1.Pod) {
 	pod, output := newestPod(pods), &lastOutput{}
 	if pod == nil || runFromJob(j, pods).Phase.IsTerminal() {
 		return
 	}
-	d.runMu.Lock()
-	s := d.activeJobWatch
-	isFirst := s != nil && s.kubeJobs[j.Name] != nil && s.lastOutputs[j.Name] == nil
-	if isFirst {
-		s.lastOutputs[j.Name] = output
-	}
-	d.runMu.Unlock()
-	if !isFirst {
+	if !r.current.Load().tryAddLastOutput(j.Name, output) {
 		return
 	}
 	options := corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(podlog.MaxLines))}
@@ -66,7 +59,7 @@ func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[st
 	var before podlog.TailBuffer
 	readCtx, cancel := context.WithTimeout(ctx, lastOutputTimeout)
 	defer cancel()
-	_ = d.podLogs.Copy(readCtx, &before, j.Namespace, pod.Name, &options)
+	_ = r.podLogs.Copy(readCtx, &before, j.Namespace, pod.Name, &options)
 	output.mu.Lock()
 	output.before = before
 	output.mu.Unlock()
@@ -74,12 +67,23 @@ func (d *Driver) keepLastOutput(ctx context.Context, j *batchv1.Job, pods map[st
 	go func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxLastOutputFollow)
 		defer cancel()
-		_ = d.podLogs.Copy(ctx, output, j.Namespace, pod.Name, &options)
+		_ = r.podLogs.Copy(ctx, output, j.Namespace, pod.Name, &options)
 	}()
 }
 
-// publishLastOutput sends the sink a run's last state, just before its deletion. The caller holds runMu.
-func (s *jobWatchSession) publishLastOutput(name string) {
+// tryAddLastOutput stores output for a run, unless the run is unknown or already has one.
+func (s *session) tryAddLastOutput(name string, output *lastOutput) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.snapshotDelivered || s.kubeJobs[name] == nil || s.lastOutputs[name] != nil {
+		return false
+	}
+	s.lastOutputs[name] = output
+	return true
+}
+
+// publishLastOutput sends the sink a run's last state, just before its deletion. The caller holds mu.
+func (s *session) publishLastOutput(name string) {
 	if output := s.lastOutputs[name]; output != nil {
 		run := s.runState(name)
 		run.Output = output.text()
@@ -88,7 +92,7 @@ func (s *jobWatchSession) publishLastOutput(name string) {
 }
 
 // readOutputTail returns the last maxOutputBytes of the log of the terminated container that request names.
-func (s *jobWatchSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
+func (s *session) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
 	var tail podlog.TailBuffer
 	err := s.podLogs.Copy(ctx, &tail, request.namespace, request.podName, &corev1.PodLogOptions{
 		Container: request.container,

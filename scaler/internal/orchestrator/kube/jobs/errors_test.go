@@ -1,8 +1,9 @@
-package kube
+package jobs
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -30,10 +31,27 @@ func TestRunFailsOnlyIfItsJobIsDenied(t *testing.T) {
 		{apierrors.NewBadRequest(denial), orchestrator.ErrRefused},
 		{apierrors.NewUnauthorized(denial), orchestrator.ErrRefused},
 	} {
-		d := offlineDriver()
-		d.permissions = apiclient.NewPermissions(d.log)
-		if got := d.classifyStartError(c.response, "ns"); !errors.Is(got, c.want) {
+		r := &Runner{permissions: apiclient.NewPermissions(slog.New(slog.DiscardHandler))}
+		if got := r.classifyStartError(c.response, "ns"); !errors.Is(got, c.want) {
 			t.Errorf("classifyStartError() = %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestWebhookDenialFailsRun(t *testing.T) {
+	t.Parallel()
+	r := &Runner{}
+	webhookErr := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
+		errors.New(`admission webhook "policy.example.com" denied the request: containers cannot run as root`))
+	if err := r.classifyStartError(webhookErr, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
+		t.Errorf("got %v, want ErrRefused", err)
+	}
+	for text, want := range map[string]bool{
+		`jobs.batch is forbidden: User "system:serviceaccount:slimfaas:scaler" cannot create resource "jobs" in API group "batch"`: true,
+		`jobs.batch "r" is forbidden: admission webhook "x" denied the request: User "a" cannot do that`:                           false,
+	} {
+		if isRBACDenial(text) != want {
+			t.Errorf("isRBACDenial = %v for %s", !want, text)
 		}
 	}
 }

@@ -1,22 +1,21 @@
-package kube
+package jobs
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/cache"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
@@ -41,24 +40,23 @@ const (
 	kindJob = "Job"
 )
 
-// The RBAC rules, as YAML, that the scaler's Role needs to run jobs.
 const (
 	jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
 		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + podlog.Permission
 )
 
-var _ orchestrator.Runner = (*Driver)(nil)
-
-// jobWatchSession is one list-and-watch of all jobs and their runs, and the cache that it fills. A SlimFaas
+// session is one list-and-watch of all jobs and their runs, and the cache that it fills. A SlimFaas
 // job is defined by a CronJob or by the configuration, and each run of it is a Kubernetes Job, which may make
 // several attempts. The session lasts until a watch fails.
-type jobWatchSession struct {
-	*Driver
+type session struct {
+	catalog
+	podLogs         podlog.Reader
+	claims          *atomic.Pointer[podinfo.AddressClaims] // see Runner
 	eventReader     events.Reader
 	sink            orchestrator.RunSink
 	startOutputRead func(outputRequest) // runs fetchOutput in the background
 
-	// Guarded by Driver.runMu:
+	mu                sync.Mutex                        // guards the rest, and is held while the sink is called
 	snapshotDelivered bool                              // the sink has received the snapshot
 	cronJobs          map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
 	kubeJobs          map[string]*batchv1.Job           // by run name, which is unique across namespaces
@@ -84,237 +82,10 @@ type attemptOutput struct {
 	missingReason string // why the output could not be read
 }
 
-// WatchRuns implements orchestrator.Runner.
-func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
-	var lastSyncedEndedAt time.Time // when the last synced session ended; zero if there was none
-	for {
-		startedAt := time.Now()
-		synced, err := d.watchRunsOnce(ctx, sink)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if synced {
-			lastSyncedEndedAt = time.Now()
-		}
-		lacksPermission := errors.As(err, new(*orchestrator.JobsUnavailableError))
-		// An API server that has just started briefly forbids everything.
-		if lacksPermission && time.Since(lastSyncedEndedAt) < apiclient.ForbiddenGracePeriod {
-			lacksPermission, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
-		}
-		sink.RunWatchLost(err)
-		if lacksPermission {
-			d.log.Info("jobs cannot be run", "reason", err)
-			if !d.waitForJobPermission(ctx) {
-				return ctx.Err()
-			}
-			continue
-		}
-		d.log.Warn("job watch ended, restarting it", "err", err)
-		if err := d.client.WaitToReconnect(ctx, startedAt); err != nil {
-			return err
-		}
-	}
-}
-
-// jobResources returns the resources to watch for jobs in a namespace. Pods need no additional permission,
-// because the scaler already watches pods for functions.
-func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods apiclient.ResourceClient) {
-	ownRunsSelector := labelInstallation + "=" + d.scope.Own
-	cronJobs = apiclient.ResourceClient{
-		Client:    d.jobClient.Batch,
-		Resource:  "cronjobs",
-		Namespace: namespace,
-	}
-	jobs = apiclient.ResourceClient{
-		Client:    d.jobClient.Batch,
-		Resource:  "jobs",
-		Namespace: namespace,
-		Selector:  ownRunsSelector,
-	}
-	pods = apiclient.ResourceClient{
-		Client:    d.jobClient.Core,
-		Resource:  "pods",
-		Namespace: namespace,
-		Selector:  ownRunsSelector,
-	}
-	return cronJobs, jobs, pods
-}
-
-// jobNamespaces splits the watched namespaces by whether the scaler may run jobs in them. A scaler that
-// watches all namespaces but has no cluster-wide permission for jobs falls back to its own namespace.
-func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, err error) {
-	for _, namespace := range d.scope.Watched {
-		ok, err := d.canRunJobsIn(ctx, namespace)
-		switch {
-		case err != nil:
-			return nil, nil, err
-		case ok:
-			allowed = append(allowed, namespace)
-		default:
-			denied = append(denied, namespace)
-		}
-	}
-	if len(allowed) == 0 && d.scope.WatchesAll() {
-		ok, err := d.canRunJobsIn(ctx, d.scope.Own)
-		if err != nil {
-			return nil, nil, err
-		}
-		if ok {
-			allowed = []string{d.scope.Own}
-		}
-	}
-	return allowed, denied, nil
-}
-
-func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, error) {
-	cronJobs, jobs, pods := d.jobResources(namespace)
-	for _, resource := range []apiclient.ResourceClient{cronJobs, jobs, pods} {
-		err := resource.CheckListPermission(ctx)
-		if apiclient.IsForbidden(err) {
-			return false, nil
-		}
-		if err != nil {
-			return false, fmt.Errorf("list %s: %w: %w", resource.Resource, orchestrator.ErrUnreachable, err)
-		}
-	}
-	return true, nil
-}
-
-// waitForJobPermission waits until jobs may be run in some namespace. It returns false if ctx is done first.
-func (d *Driver) waitForJobPermission(ctx context.Context) bool {
-	for notify.Sleep(ctx, d.permissions.PollInterval) {
-		if allowed, _, err := d.jobNamespaces(ctx); err == nil && len(allowed) > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// watchRunsOnce runs one jobWatchSession until it fails. synced reports whether it delivered a snapshot.
-func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (synced bool, err error) {
-	allowed, denied, err := d.jobNamespaces(ctx)
-	switch {
-	case err != nil:
-		return false, err
-	case len(allowed) == 0:
-		return false, &orchestrator.JobsUnavailableError{
-			Remedy: "the scaler has no permission to run jobs: add the component deploy/kubernetes/components/jobs to the " +
-				"overlay, or add these rules to the scaler's Role: " + jobPermissions,
-		}
-	}
-	ctx, abort := context.WithCancelCause(ctx)
-	defer abort(nil)
-	s := &jobWatchSession{
-		Driver:       d,
-		eventReader:  events.Reader{Client: d.client},
-		sink:         sink,
-		cronJobs:     map[string]*batchv1.CronJob{},
-		kubeJobs:     map[string]*batchv1.Job{},
-		pods:         map[string]map[string]*corev1.Pod{},
-		deletedRuns:  map[string]deletedRun{},
-		outputs:      map[string]*attemptOutput{},
-		lastOutputs:  map[string]*lastOutput{},
-		eventReasons: map[string]string{},
-		jobWaiters:   map[string]chan struct{}{},
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer abort(nil)
-	readSlots := make(chan struct{}, maxOutputReaders)
-	s.startOutputRead = func(request outputRequest) {
-		wg.Go(func() {
-			select {
-			case readSlots <- struct{}{}:
-				s.fetchOutput(ctx, request)
-				<-readSlots
-			case <-ctx.Done():
-			}
-		})
-	}
-	syncChecks, err := s.startInformers(ctx, &wg, abort, allowed)
-	if err != nil {
-		return false, err
-	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, apiclient.SyncTimeout)
-	defer cancel()
-	if !cache.WaitForCacheSync(timeoutCtx.Done(), syncChecks...) {
-		if cause := context.Cause(ctx); cause != nil {
-			return false, cause
-		}
-		return false, fmt.Errorf("list jobs: timed out after %s", apiclient.SyncTimeout)
-	}
-	s.publishSnapshot()
-	defer s.stopPublishing()
-	wg.Go(func() { s.pollPendingRuns(ctx) })
-	if len(denied) > 0 {
-		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them",
-			jobPermissions)
-		wg.Go(func() {
-			for notify.Sleep(ctx, d.permissions.PollInterval) {
-				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
-					abort(apiclient.ErrPermissionGranted)
-				}
-			}
-		})
-	}
-	<-ctx.Done()
-	return true, context.Cause(ctx)
-}
-
-func (s *jobWatchSession) startInformers(
-	ctx context.Context, wg *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string,
-) (syncChecks []cache.InformerSynced, err error) {
-	for _, namespace := range namespaces {
-		cronJobs, jobs, pods := s.jobResources(namespace)
-		for _, resource := range []struct {
-			apiclient.InformerSpec
-			put    func(any)
-			remove func(namespace, name string)
-		}{
-			{
-				apiclient.InformerSpec{
-					ResourceClient: cronJobs,
-					ExampleObject:  &batchv1.CronJob{},
-					Trim:           trimCronJob,
-				},
-				func(o any) { s.putCronJob(o.(*batchv1.CronJob)) },
-				s.removeCronJob,
-			},
-			{
-				apiclient.InformerSpec{
-					ResourceClient: jobs,
-					ExampleObject:  &batchv1.Job{},
-					Trim:           trimJob,
-				},
-				func(o any) { s.putKubeJob(o.(*batchv1.Job)) },
-				s.removeKubeJob,
-			},
-			{
-				apiclient.InformerSpec{
-					ResourceClient: pods,
-					ExampleObject:  &corev1.Pod{},
-					Trim:           podinfo.Trim,
-				},
-				func(o any) { s.putPod(o.(*corev1.Pod), false) },
-				func(namespace, name string) {
-					s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
-				},
-			},
-		} {
-			hasSynced, err := s.informers.Start(ctx, wg, resource.InformerSpec, abort, resource.put, resource.remove)
-			if err != nil {
-				return nil, err
-			}
-			syncChecks = append(syncChecks, hasSynced)
-		}
-	}
-	return syncChecks, nil
-}
-
 // publishSnapshot sends the sink all jobs and runs, and starts the publishing of changes.
-func (s *jobWatchSession) publishSnapshot() {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) publishSnapshot() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	names := map[string]bool{}
 	for name := range s.configuredJobs {
 		names[s.jobName(s.defaultJobNamespace(), name)] = true
@@ -335,20 +106,19 @@ func (s *jobWatchSession) publishSnapshot() {
 	for name := range s.kubeJobs {
 		runs = append(runs, s.runState(name))
 	}
-	s.snapshotDelivered, s.activeJobWatch = true, s
+	s.snapshotDelivered = true
 	s.sink.ResetRuns(jobs, runs)
 }
 
-func (s *jobWatchSession) stopPublishing() {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) stopPublishing() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.snapshotDelivered = false
-	s.activeJobWatch = nil
 }
 
 // runState returns the state of a run, with its output if it has ended. It starts reading the output of a
-// newly ended attempt. The caller holds runMu.
-func (s *jobWatchSession) runState(name string) orchestrator.Run {
+// newly ended attempt. The caller holds mu.
+func (s *session) runState(name string) orchestrator.Run {
 	j := s.kubeJobs[name]
 	// The pods of a deleted Job with this name may still be stopping. They are among the prior attempts.
 	pods := maps.Clone(s.pods[name])
@@ -391,8 +161,8 @@ func (s *jobWatchSession) runState(name string) orchestrator.Run {
 	return run
 }
 
-// publishRun sends the sink a run's current state or its deletion. The caller holds runMu.
-func (s *jobWatchSession) publishRun(name string) {
+// publishRun sends the sink a run's current state or its deletion. The caller holds mu.
+func (s *session) publishRun(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
@@ -405,8 +175,8 @@ func (s *jobWatchSession) publishRun(name string) {
 	}
 }
 
-// publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
-func (s *jobWatchSession) publishJob(name string) {
+// publishJob sends the sink a job's current configuration or its deletion. The caller holds mu.
+func (s *session) publishJob(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
@@ -417,10 +187,10 @@ func (s *jobWatchSession) publishJob(name string) {
 	}
 }
 
-func (s *jobWatchSession) putCronJob(c *batchv1.CronJob) {
+func (s *session) putCronJob(c *batchv1.CronJob) {
 	key := c.Namespace + "/" + c.Name
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	old := s.cronJobs[key]
 	switch {
 	case job.IsJob(c.Annotations):
@@ -436,18 +206,18 @@ func (s *jobWatchSession) putCronJob(c *batchv1.CronJob) {
 	s.publishJob(s.jobName(c.Namespace, c.Name))
 }
 
-func (s *jobWatchSession) removeCronJob(namespace, name string) {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) removeCronJob(namespace, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if key := namespace + "/" + name; s.cronJobs[key] != nil {
 		delete(s.cronJobs, key)
 		s.publishJob(s.jobName(namespace, name))
 	}
 }
 
-func (s *jobWatchSession) putKubeJob(j *batchv1.Job) {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) putKubeJob(j *batchv1.Job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.kubeJobs[j.Name] = j
 	delete(s.deletedRuns, j.Name)
 	if waiter := s.jobWaiters[j.Name]; waiter != nil {
@@ -457,9 +227,9 @@ func (s *jobWatchSession) putKubeJob(j *batchv1.Job) {
 	s.publishRun(j.Name)
 }
 
-func (s *jobWatchSession) removeKubeJob(_, name string) {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) removeKubeJob(_, name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if j := s.kubeJobs[name]; j != nil && s.snapshotDelivered {
 		s.publishLastOutput(name)
 		s.deletedRuns[name] = deletedRun{j.Labels[podinfo.JobNameLabel], j.Namespace, time.Now().Add(podinfo.GarbageCollectionTimeout)}
@@ -472,9 +242,9 @@ func (s *jobWatchSession) removeKubeJob(_, name string) {
 }
 
 // putPod adds or updates a run's pod, or removes it if deleted is true.
-func (s *jobWatchSession) putPod(pod *corev1.Pod, deleted bool) {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) putPod(pod *corev1.Pod, deleted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	runName := ""
 	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == kindJob {
 		runName = controller.Name
@@ -503,7 +273,7 @@ func (s *jobWatchSession) putPod(pod *corev1.Pod, deleted bool) {
 }
 
 // fetchOutput reads and caches the output of an attempt, and then publishes its run.
-func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest) {
+func (s *session) fetchOutput(ctx context.Context, request outputRequest) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	text, err := s.readOutputTail(timeoutCtx, request)
@@ -522,8 +292,8 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 	case err != nil:
 		missingReason = "its output could not be read: " + err.Error()
 	}
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if cached := s.outputs[request.runName]; cached != nil && cached.containerID == request.ContainerID {
 		cached.isFetched = true
 		cached.text = text
@@ -534,7 +304,7 @@ func (s *jobWatchSession) fetchOutput(ctx context.Context, request outputRequest
 
 // pollPendingRuns periodically publishes the reasons for pending runs that appear only in Events: why a Job has no pod,
 // such as a quota, a missing service account or Pod Security, and why a pod gets no containers, such as a volume.
-func (s *jobWatchSession) pollPendingRuns(ctx context.Context) {
+func (s *session) pollPendingRuns(ctx context.Context) {
 	for notify.Sleep(ctx, pendingPollInterval) {
 		for name, r := range s.unexplainedRuns() {
 			fetch := s.eventReader.PodWarning
@@ -546,23 +316,23 @@ func (s *jobWatchSession) pollPendingRuns(ctx context.Context) {
 				text = `no pod was created, and the scaler has no permission to read why; add to its Role: {apiGroups: [""], ` +
 					"resources: [events], verbs: [list]}"
 			}
-			s.runMu.Lock()
+			s.mu.Lock()
 			isCurrent := s.kubeJobs[name] != nil && s.needsPod(name) == (r.Kind == kindJob)
 			isResolved := err == nil && r.Kind != kindJob
 			if isCurrent && (text != "" || isResolved) && s.eventReasons[name] != text {
 				s.eventReasons[name] = text
 				s.publishRun(name)
 			}
-			s.runMu.Unlock()
+			s.mu.Unlock()
 		}
 	}
 }
 
 // unexplainedRuns returns, by run name, the Job or pod whose Events may say why the run is pending. Of the pods, it
 // returns only the oldest of each job, because many may just be pulling their image.
-func (s *jobWatchSession) unexplainedRuns() map[string]events.Object {
-	s.runMu.Lock()
-	defer s.runMu.Unlock()
+func (s *session) unexplainedRuns() map[string]events.Object {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	objects := map[string]events.Object{}
 	hasPod := map[[2]string]bool{}
 	for _, j := range slices.SortedFunc(maps.Values(s.kubeJobs), compareCreation) {
@@ -595,8 +365,8 @@ func (s *jobWatchSession) unexplainedRuns() map[string]events.Object {
 
 func isTrueCondition(c batchv1.JobCondition) bool { return c.Status == corev1.ConditionTrue }
 
-// needsPod reports whether a run has only failed pods, or none. The caller holds runMu.
-func (s *jobWatchSession) needsPod(name string) bool {
+// needsPod reports whether a run has only failed pods, or none. The caller holds mu.
+func (s *session) needsPod(name string) bool {
 	for _, pod := range s.pods[name] {
 		if pod.Status.Phase != corev1.PodFailed {
 			return false
@@ -605,8 +375,8 @@ func (s *jobWatchSession) needsPod(name string) bool {
 	return true
 }
 
-// podDueAt returns when a Job that needs a pod should have one. The caller holds runMu.
-func (s *jobWatchSession) podDueAt(j *batchv1.Job) time.Time {
+// podDueAt returns when a Job that needs a pod should have one. The caller holds mu.
+func (s *session) podDueAt(j *batchv1.Job) time.Time {
 	if last := lastEndedAttempt(j, s.pods[j.Name]); last != nil {
 		return last.FinishedAt.Add(runFromJob(j, s.pods[j.Name]).MaxRetryDelay())
 	}
@@ -615,4 +385,84 @@ func (s *jobWatchSession) podDueAt(j *batchv1.Job) time.Time {
 
 func compareCreation(a, b *batchv1.Job) int {
 	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Name, b.Name))
+}
+
+// republishRuns publishes the named runs again, or all runs if none is named.
+func (s *session) republishRuns(names ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.snapshotDelivered {
+		return
+	}
+	for name := range s.pods {
+		if s.hasRun(name) && (len(names) == 0 || slices.Contains(names, name)) {
+			s.publishRun(name)
+		}
+	}
+}
+
+// podsOfRun returns a run's pods, sorted by name. A stopping pod and its replacement may run at the same time. The
+// caller holds mu.
+func (s *session) podsOfRun(namespace, name string) (pods []*corev1.Pod) {
+	for _, podName := range slices.Sorted(maps.Keys(s.pods[name])) {
+		if pod := s.pods[name][podName]; pod.Namespace == namespace {
+			pods = append(pods, pod)
+		}
+	}
+	return pods
+}
+
+var errNotListed = fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable)
+
+// definitionOf returns the cached definition of a job.
+func (s *session) definitionOf(name string) (jobDefinition, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.snapshotDelivered {
+		return jobDefinition{}, errNotListed
+	}
+	definition, ok := s.lookupJob(name)
+	if !ok {
+		return jobDefinition{}, fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, name)
+	}
+	return definition, nil
+}
+
+// lookupRun returns the cached Job of a run and its pods.
+func (s *session) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.snapshotDelivered {
+		return nil, nil, errNotListed
+	}
+	j := s.kubeJobs[name]
+	if j == nil {
+		return nil, nil, fmt.Errorf("%w: job run not found", orchestrator.ErrNotFound)
+	}
+	return j, maps.Clone(s.pods[name]), nil
+}
+
+// waitForJobInCache waits briefly until the watch delivers a newly created Job. Until then the run would
+// appear to be missing, and the caller would start it again.
+func (s *session) waitForJobInCache(ctx context.Context, name string) {
+	s.mu.Lock()
+	if s.kubeJobs[name] != nil {
+		s.mu.Unlock()
+		return
+	}
+	jobSeen := make(chan struct{})
+	s.jobWaiters[name] = jobSeen
+	s.mu.Unlock()
+	timer := time.NewTimer(jobCacheTimeout)
+	defer timer.Stop()
+	select {
+	case <-jobSeen:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.jobWaiters[name] == jobSeen {
+		delete(s.jobWaiters, name)
+	}
 }

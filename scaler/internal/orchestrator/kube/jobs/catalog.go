@@ -1,4 +1,4 @@
-package kube
+package jobs
 
 import (
 	"cmp"
@@ -8,26 +8,24 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-var _ orchestrator.NamespacedRunner = (*Driver)(nil)
-
-// JobScope implements orchestrator.NamespacedRunner.
-func (d *Driver) JobScope() (own, only string) {
-	if len(d.scope.Watched) == 1 {
-		only = d.scope.Watched[0] // empty for all namespaces
-	}
-	return d.scope.Own, only
+// catalog names the jobs, and holds those of the configuration. It is immutable.
+type catalog struct {
+	scope          apiclient.Scope
+	configuredJobs job.Configurations
+	jobProblems    []string // what is ignored of the setting that configuredJobs come from
 }
 
 // jobName returns the name under which a job is reported. A name with a dot could pass for a job of another namespace,
 // so it becomes NAMESPACE/NAME, which no caller can ask for.
-func (d *Driver) jobName(namespace, name string) string {
+func (c catalog) jobName(namespace, name string) string {
 	if strings.Contains(name, ".") {
 		return namespace + "/" + name
 	}
-	return job.RelativeName(name, namespace, d.scope.Own)
+	return job.RelativeName(name, namespace, c.scope.Own)
 }
 
 // jobDefinition is a job together with the template for its runs.
@@ -37,8 +35,8 @@ type jobDefinition struct {
 }
 
 // lookupJob finds a job by its jobName. Within a namespace, a CronJob takes precedence over the job in configuredJobs,
-// except for the default job. The caller holds runMu.
-func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
+// except for the default job. The caller holds mu.
+func (s *session) lookupJob(name string) (jobDefinition, bool) {
 	definition := jobDefinition{Job: orchestrator.Job{Name: name}, template: &batchv1.JobTemplateSpec{}}
 	if ignored := s.cronJobs[name]; ignored != nil {
 		definition.IsIgnored = true
@@ -71,9 +69,9 @@ func (s *jobWatchSession) lookupJob(name string) (jobDefinition, bool) {
 
 // defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
 // and otherwise the first watched one.
-func (d *Driver) defaultJobNamespace() string {
-	if d.scope.WatchesAll() || slices.Contains(d.scope.Watched, d.scope.Own) {
-		return d.scope.Own
+func (c catalog) defaultJobNamespace() string {
+	if c.scope.WatchesAll() || slices.Contains(c.scope.Watched, c.scope.Own) {
+		return c.scope.Own
 	}
-	return d.scope.Watched[0]
+	return c.scope.Watched[0]
 }
