@@ -75,6 +75,8 @@ type Driver struct {
 	leaseAPIClient *apiclient.Client // for the Lease and Secrets
 	jobs           *jobs.Runner
 	podLogs        podlog.Reader
+	sleeping       *sleepTracker
+	sleepStore     sleepStore
 	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
@@ -91,12 +93,10 @@ type Driver struct {
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
 	forbiddenSince    map[string]time.Time
 	deletionCostSetAt map[string]time.Time              // when each pod got a low deletion cost, by namespace/name
-	sleepRecords      sleepRecords                      // the workloads that SlimFaas scaled to zero
 	lastProblemCheck  map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
 
-	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
-	routingChanged      notify.Signal // wakes RouteServices
-	events              *events.Recorder
+	routingChanged notify.Signal // wakes RouteServices
+	events         *events.Recorder
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -120,19 +120,17 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{
-		scope:               apiclient.Scope{Own: ownNamespace},
-		informers:           &apiclient.Informers{},
-		permissions:         apiclient.NewPermissions(log),
-		log:                 log,
-		publishedWorkloads:  map[workloadRef]bool{},
-		forbiddenSince:      map[string]time.Time{},
-		deletionCostSetAt:   map[string]time.Time{},
-		sleepRecords:        sleepRecords{},
-		sleepRecordsChanged: notify.NewSignal(),
-		routingChanged:      notify.NewSignal(),
-		servicePorts:        options.ServicePorts,
-		events:              events.NewRecorder(log),
-		eventSender:         events.Sender{Log: log},
+		scope:              apiclient.Scope{Own: ownNamespace},
+		informers:          &apiclient.Informers{},
+		permissions:        apiclient.NewPermissions(log),
+		log:                log,
+		publishedWorkloads: map[workloadRef]bool{},
+		forbiddenSince:     map[string]time.Time{},
+		deletionCostSetAt:  map[string]time.Time{},
+		routingChanged:     notify.NewSignal(),
+		servicePorts:       options.ServicePorts,
+		events:             events.NewRecorder(log),
+		eventSender:        events.Sender{Log: log},
 	}
 	d.scope.Watched, err = parseNamespaces(options.Namespaces, ownNamespace)
 	if err != nil {
@@ -141,6 +139,11 @@ func New(options Options) (*Driver, error) {
 	d.client, err = apiclient.New(config, ScaleQPS, ScaleBurst, 0)
 	if err != nil {
 		return nil, err
+	}
+	d.sleeping = newSleepTracker(d.events, log)
+	d.sleepStore = sleepStore{
+		api:       d.client.Core,
+		namespace: ownNamespace,
 	}
 	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {

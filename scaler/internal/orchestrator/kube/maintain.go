@@ -3,8 +3,10 @@ package kube
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
@@ -38,11 +40,13 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		// Workloads are scaled back up from the records in memory even if the ConfigMap cannot be used.
 		var err error
 		if storedRecords == nil {
-			storedRecords, err = d.loadSleepRecords(ctx)
+			var valid sleepRecords
+			storedRecords, valid, err = d.sleepStore.load(ctx)
+			d.mergeSleepRecords(valid)
 		}
 		restorePostponed, restoreErr := d.restoreWorkloads(ctx, mustStayAtZero)
 		if err == nil {
-			storedRecords, err = d.saveSleepRecords(ctx, storedRecords)
+			storedRecords, err = d.sleepStore.save(ctx, d.sleeping.snapshot(), storedRecords)
 		}
 		err = errors.Join(restoreErr, err)
 
@@ -63,14 +67,14 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		notify.Sleep(ctx, minMaintenanceInterval)
 		select {
 		case <-ctx.Done():
-		case <-d.sleepRecordsChanged:
+		case <-d.sleeping.changed:
 		case <-retryTimer:
 		case <-repeatTicker.C:
 			d.repeatWarnings()
 		}
 	}
 	if storedRecords != nil {
-		_, err := d.saveSleepRecords(context.WithoutCancel(ctx), storedRecords)
+		_, err := d.sleepStore.save(context.WithoutCancel(ctx), d.sleeping.snapshot(), storedRecords)
 		if err != nil {
 			d.log.Warn("sleep records not saved for the next leader", "err", err)
 		}
@@ -116,4 +120,39 @@ func (d *Driver) repeatWarnings() {
 	for r := range d.cluster.replicaChanges {
 		d.activeWatch.publishWorkloads([]workloadRef{r})
 	}
+}
+
+// restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
+// postponed is true if one was skipped because mustStayAtZero returned true for it, or an old pod is stopping.
+func (d *Driver) restoreWorkloads(
+	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
+) (postponed bool, err error) {
+	for o, replicas := range d.sweepSleepRecords() {
+		d.mu.Lock()
+		name := d.cluster.functionName(o.workloadRef)
+		d.mu.Unlock()
+		if mustStayAtZero(name, o.namespace) {
+			postponed = true
+			continue
+		}
+		requestCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
+		resourceVersion, patchErr := d.patchScale(requestCtx, o, replicas)
+		cancel()
+		if apierrors.IsConflict(patchErr) {
+			continue // the watch is about to show the newer object, which starts another pass
+		}
+		if errors.Is(patchErr, orchestrator.ErrReplicaStopping) {
+			postponed = true
+			continue
+		}
+		if patchErr != nil {
+			err = fmt.Errorf("restore %s: %w", o.key(), patchErr)
+			continue
+		}
+		d.cacheScaleResult(o, replicas, resourceVersion)
+		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
+		d.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
+			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
+	}
+	return postponed, err
 }

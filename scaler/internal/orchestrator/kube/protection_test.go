@@ -17,20 +17,18 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
-	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // offlineDriver returns a driver with an empty cache and no client, so any request to an API server panics.
 func offlineDriver() *Driver {
 	d := &Driver{
-		log:                 slog.New(slog.DiscardHandler),
-		cluster:             newClusterCache("ns"),
-		permissions:         apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
-		publishedWorkloads:  map[workloadRef]bool{},
-		sleepRecords:        sleepRecords{},
-		sleepRecordsChanged: notify.NewSignal(),
-		events:              events.NewRecorder(slog.New(slog.DiscardHandler)),
+		log:                slog.New(slog.DiscardHandler),
+		cluster:            newClusterCache("ns"),
+		permissions:        apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
+		publishedWorkloads: map[workloadRef]bool{},
+		events:             events.NewRecorder(slog.New(slog.DiscardHandler)),
 	}
+	d.sleeping = newSleepTracker(d.events, d.log)
 	d.activeWatch = &watchSession{
 		Driver:               d,
 		sink:                 &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}},

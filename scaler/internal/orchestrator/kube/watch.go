@@ -109,7 +109,7 @@ func (s *watchSession) publishSnapshot() {
 	clear(s.publishedWorkloads)
 	for r := range s.cluster.workloads {
 		s.publishedWorkloads[r] = true
-		s.updateSleepRecord(r)
+		s.sleeping.update(s.cluster, r)
 		s.reportProblems(r)
 		if s.cluster.isMissingPod(r) {
 			s.isPollingCreateError[r] = true
@@ -256,7 +256,7 @@ func (s *watchSession) applyChange(apply func() []workloadRef) {
 // mu.
 func (s *watchSession) publishWorkloads(changed []workloadRef) {
 	for _, r := range changed {
-		s.updateSleepRecord(r)
+		s.sleeping.update(s.cluster, r)
 		s.reportProblems(r)
 		if !s.isPollingCreateError[r] && s.cluster.isMissingPod(r) {
 			s.isPollingCreateError[r] = true
