@@ -77,6 +77,7 @@ type Driver struct {
 	podLogs        podlog.Reader
 	sleeping       *sleepTracker
 	sleepStore     sleepStore
+	deletionCosts  *deletionCosts
 	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
@@ -91,9 +92,8 @@ type Driver struct {
 	highestEpoch       uint64               // highest fencing token seen in a request of a leading scaler
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
-	forbiddenSince    map[string]time.Time
-	deletionCostSetAt map[string]time.Time              // when each pod got a low deletion cost, by namespace/name
-	lastProblemCheck  map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
+	forbiddenSince   map[string]time.Time
+	lastProblemCheck map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
 
 	routingChanged notify.Signal // wakes RouteServices
 	events         *events.Recorder
@@ -126,7 +126,6 @@ func New(options Options) (*Driver, error) {
 		log:                log,
 		publishedWorkloads: map[workloadRef]bool{},
 		forbiddenSince:     map[string]time.Time{},
-		deletionCostSetAt:  map[string]time.Time{},
 		routingChanged:     notify.NewSignal(),
 		servicePorts:       options.ServicePorts,
 		events:             events.NewRecorder(log),
@@ -145,6 +144,7 @@ func New(options Options) (*Driver, error) {
 		api:       d.client.Core,
 		namespace: ownNamespace,
 	}
+	d.deletionCosts = newDeletionCosts(d.client, log)
 	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err

@@ -126,8 +126,8 @@ func (d *Driver) setReplicas(
 			return o.scaleState(), fmt.Errorf("scale %s: %w",
 				function, &orchestrator.ConflictError{Function: function, Current: o.scaleState()})
 		}
-		if replicas > 0 && replicas < o.replicas {
-			if err := d.markVictims(ctx, o, victims); err != nil {
+		if replicas > 0 && replicas < o.replicas && d.mayPatchPods(o.namespace) {
+			if err := d.deletionCosts.markVictims(ctx, o, victims); err != nil {
 				return o.scaleState(), fmt.Errorf("scale %s: %w", function, err)
 			}
 		}
@@ -229,3 +229,10 @@ func (d *Driver) cacheAndPublish(o *workloadObject) {
 
 // resourceName returns the API resource of a kind, such as "deployments".
 func resourceName(kind string) string { return strings.ToLower(kind) + "s" }
+
+// mayPatchPods reports whether the scaler has the permission to set the deletion cost in a namespace.
+func (d *Driver) mayPatchPods(namespace string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.cluster != nil && !d.cluster.isPodPatchForbidden(namespace)
+}

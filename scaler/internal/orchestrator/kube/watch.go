@@ -182,10 +182,10 @@ func (s *watchSession) startInformers(
 		syncChecks = append(syncChecks, hasSynced)
 	}
 	for _, ns := range s.scope.Watched {
-		if !skippedNamespaces[ns] && s.checkPodPatchPermission(ctx, ns) != nil {
+		if !skippedNamespaces[ns] && s.deletionCosts.checkPodPatchPermission(ctx, ns) != nil {
 			s.sessionCache.podPatchForbidden[ns] = true
 			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
-				return s.checkPodPatchPermission(ctx, ns)
+				return s.deletionCosts.checkPodPatchPermission(ctx, ns)
 			})
 		}
 	}
