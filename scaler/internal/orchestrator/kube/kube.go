@@ -92,8 +92,8 @@ type Driver struct {
 	highestEpoch       uint64               // highest fencing token seen in a request of a leading scaler
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
-	forbiddenSince   map[string]time.Time
-	lastProblemCheck map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
+	forbiddenSince map[string]time.Time
+	problems       problemReporter
 
 	routingChanged notify.Signal // wakes RouteServices
 	events         *events.Recorder
@@ -145,6 +145,7 @@ func New(options Options) (*Driver, error) {
 		namespace: ownNamespace,
 	}
 	d.deletionCosts = newDeletionCosts(d.client, log)
+	d.problems = problemReporter{events: d.events}
 	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err

@@ -86,15 +86,12 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 func (d *Driver) setLeading(leading bool) {
 	d.handover.Store(nil)
 	d.mu.Lock()
-	d.lastProblemCheck = nil
-	if leading {
-		d.lastProblemCheck = map[workloadRef]problemCheckState{}
-		if d.cluster != nil {
-			// Warnings about something that resets a workload's replicas are based on the recorded replica
-			// changes. Those seen as a standby are useless, because a standby cannot tell the leader's
-			// scale-downs from a user's.
-			clear(d.cluster.replicaChanges)
-		}
+	d.problems.setLeading(leading)
+	if leading && d.cluster != nil {
+		// Warnings about something that resets a workload's replicas are based on the recorded replica
+		// changes. Those seen as a standby are useless, because a standby cannot tell the leader's
+		// scale-downs from a user's.
+		clear(d.cluster.replicaChanges)
 	}
 	d.mu.Unlock()
 	if leading {
@@ -110,13 +107,7 @@ func (d *Driver) repeatWarnings() {
 	if d.activeWatch == nil {
 		return
 	}
-	clear(d.lastProblemCheck)
-	for r := range d.cluster.workloads {
-		d.reportProblems(r)
-	}
-	for _, n := range d.cluster.namespaces {
-		d.reportNamespaceProblems(n)
-	}
+	d.problems.reportAll(d.cluster)
 	for r := range d.cluster.replicaChanges {
 		d.activeWatch.publishWorkloads([]workloadRef{r})
 	}

@@ -6,11 +6,9 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
@@ -89,7 +87,7 @@ func (s *watchSession) putNamespace(n *orchestrator.Namespace) {
 	if !s.snapshotDelivered {
 		return
 	}
-	s.reportNamespaceProblems(n)
+	s.problems.reportNamespace(n)
 	if sink, ok := s.sink.(orchestrator.NamespaceSink); ok {
 		sink.NamespaceChanged(n)
 	}
@@ -122,22 +120,6 @@ func (s *watchSession) publishNamespaces() {
 		return
 	}
 	sink.ResetNamespaces(maps.Clone(s.cluster.namespaces), !s.cluster.namespacesForbidden)
-}
-
-// reportNamespaceProblems records a warning Event for a Namespace's mistakes, if this scaler is the leader. The caller
-// holds mu.
-func (d *Driver) reportNamespaceProblems(n *orchestrator.Namespace) {
-	mistakes := n.Settings.Mistakes()
-	if d.lastProblemCheck == nil || len(mistakes) == 0 {
-		return
-	}
-	d.events.Record(corev1.ObjectReference{
-		APIVersion: "v1",
-		Kind:       kindNamespace,
-		Namespace:  n.Name, // so that `kubectl -n NAME get events` shows it
-		Name:       n.Name,
-		UID:        types.UID(n.UID),
-	}, corev1.EventTypeWarning, reasonInvalidAnnotations, strings.Join(mistakes, "; "))
 }
 
 // isPreview reports whether a namespace is a preview.

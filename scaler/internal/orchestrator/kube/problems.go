@@ -7,13 +7,41 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// problemCheckState is what reportProblems saw of one workload (a Deployment or StatefulSet) last time. It
+// problemReporter records warning Events while this scaler leads. It is not safe for concurrent use: it compares
+// successive states of the clusterCache, and is called with that cache's lock held.
+type problemReporter struct {
+	events    *events.Recorder
+	lastCheck map[workloadRef]problemCheckState // nil unless this scaler leads
+}
+
+// setLeading starts or stops the reports.
+func (p *problemReporter) setLeading(leading bool) {
+	p.lastCheck = nil
+	if leading {
+		p.lastCheck = map[workloadRef]problemCheckState{}
+	}
+}
+
+// reportAll records the Events of all current problems again.
+func (p *problemReporter) reportAll(cluster *clusterCache) {
+	clear(p.lastCheck)
+	for r := range cluster.workloads {
+		p.reportWorkload(cluster, r)
+	}
+	for _, n := range cluster.namespaces {
+		p.reportNamespace(n)
+	}
+}
+
+// problemCheckState is what reportWorkload saw of one workload (a Deployment or StatefulSet) last time. It
 // prevents the same warning Event from being recorded at every change.
 type problemCheckState struct {
 	uid            string
@@ -22,36 +50,35 @@ type problemCheckState struct {
 	closedServices string
 }
 
-// reportProblems records warning Events for a workload's new problems, if this scaler is the leader. The
-// caller holds d.mu.
-func (d *Driver) reportProblems(r workloadRef) {
-	if d.lastProblemCheck == nil {
+// reportWorkload records warning Events for a workload's new problems, if this scaler is the leader.
+func (p *problemReporter) reportWorkload(cluster *clusterCache, r workloadRef) {
+	if p.lastCheck == nil {
 		return
 	}
-	o := d.cluster.workloads[r]
-	if o == nil || (len(o.annotations) == 0 && d.cluster.routing.describeClosedServices(o) == "") {
-		delete(d.lastProblemCheck, r)
+	o := cluster.workloads[r]
+	if o == nil || (len(o.annotations) == 0 && cluster.routing.describeClosedServices(o) == "") {
+		delete(p.lastCheck, r)
 		return
 	}
-	lastCheck := d.lastProblemCheck[r]
+	lastCheck := p.lastCheck[r]
 	if lastCheck.uid != o.uid {
 		lastCheck = problemCheckState{}
 	}
 	if !maps.Equal(lastCheck.annotations, o.annotations) {
 		annotations := new(function.Namespace).WithHosts(r.name, r.namespace, o.annotations)
-		if problems := annotationProblems(d.cluster.functionName(r), annotations); problems != "" {
-			d.events.Record(o.reference(), corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
+		if problems := annotationProblems(cluster.functionName(r), annotations); problems != "" {
+			p.events.Record(o.reference(), corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
 	}
-	failure := d.cluster.startFailure(o)
+	failure := cluster.startFailure(o)
 	if failure != "" && failure != lastCheck.startFailure {
-		d.events.Record(o.reference(), corev1.EventTypeWarning, reasonFailedStart, failure)
+		p.events.Record(o.reference(), corev1.EventTypeWarning, reasonFailedStart, failure)
 	}
-	closed := d.cluster.routing.describeClosedServices(o)
+	closed := cluster.routing.describeClosedServices(o)
 	if closed != "" && closed != lastCheck.closedServices {
-		d.events.Record(o.reference(), corev1.EventTypeWarning, reasonServiceClosed, closed)
+		p.events.Record(o.reference(), corev1.EventTypeWarning, reasonServiceClosed, closed)
 	}
-	d.lastProblemCheck[r] = problemCheckState{
+	p.lastCheck[r] = problemCheckState{
 		uid:            o.uid,
 		annotations:    o.annotations,
 		startFailure:   failure,
@@ -86,4 +113,19 @@ func (cluster *clusterCache) startFailure(o *workloadObject) string {
 		}
 	}
 	return ""
+}
+
+// reportNamespace records a warning Event for a Namespace's mistakes, if this scaler is the leader.
+func (p *problemReporter) reportNamespace(n *orchestrator.Namespace) {
+	mistakes := n.Settings.Mistakes()
+	if p.lastCheck == nil || len(mistakes) == 0 {
+		return
+	}
+	p.events.Record(corev1.ObjectReference{
+		APIVersion: "v1",
+		Kind:       kindNamespace,
+		Namespace:  n.Name, // so that `kubectl -n NAME get events` shows it
+		Name:       n.Name,
+		UID:        types.UID(n.UID),
+	}, corev1.EventTypeWarning, reasonInvalidAnnotations, strings.Join(mistakes, "; "))
 }

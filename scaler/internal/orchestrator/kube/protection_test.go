@@ -29,6 +29,7 @@ func offlineDriver() *Driver {
 		events:             events.NewRecorder(slog.New(slog.DiscardHandler)),
 	}
 	d.sleeping = newSleepTracker(d.events, d.log)
+	d.problems = problemReporter{events: d.events}
 	d.activeWatch = &watchSession{
 		Driver:               d,
 		sink:                 &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}},

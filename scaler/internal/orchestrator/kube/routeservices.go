@@ -112,7 +112,7 @@ func (d *Driver) planRouting(
 	if d.activeWatch == nil {
 		return plan, false
 	}
-	routing, isLeading := &d.cluster.routing, d.lastProblemCheck != nil
+	routing, isLeading := &d.cluster.routing, d.problems.lastCheck != nil
 	routing.handover = nil
 	if isLeading {
 		routing.handover = d.handover.Load()

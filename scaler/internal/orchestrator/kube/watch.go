@@ -110,7 +110,7 @@ func (s *watchSession) publishSnapshot() {
 	for r := range s.cluster.workloads {
 		s.publishedWorkloads[r] = true
 		s.sleeping.update(s.cluster, r)
-		s.reportProblems(r)
+		s.problems.reportWorkload(s.cluster, r)
 		if s.cluster.isMissingPod(r) {
 			s.isPollingCreateError[r] = true
 			s.startCreateErrorPoll(r)
@@ -257,7 +257,7 @@ func (s *watchSession) applyChange(apply func() []workloadRef) {
 func (s *watchSession) publishWorkloads(changed []workloadRef) {
 	for _, r := range changed {
 		s.sleeping.update(s.cluster, r)
-		s.reportProblems(r)
+		s.problems.reportWorkload(s.cluster, r)
 		if !s.isPollingCreateError[r] && s.cluster.isMissingPod(r) {
 			s.isPollingCreateError[r] = true
 			s.startCreateErrorPoll(r)
