@@ -63,11 +63,3 @@ func (cluster *clusterCache) updateDeletedWorkload(r workloadRef) (w orchestrato
 	}
 	return w, true
 }
-
-// publishDeletedWorkload sends the sink the remaining replicas of r, if it is a deleted function. The caller holds mu.
-func (s *watchSession) publishDeletedWorkload(r workloadRef) {
-	w, isDeleted := s.cluster.updateDeletedWorkload(r)
-	if sink, ok := s.sink.(orchestrator.DeletedWorkloadSink); ok && isDeleted {
-		sink.DeletedWorkloadChanged(w)
-	}
-}

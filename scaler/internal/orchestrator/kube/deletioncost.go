@@ -104,9 +104,9 @@ func (s *watchSession) removeDeletionCostsLoop(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		s.mu.Lock()
+		s.view.mu.Lock()
 		survivors := s.deletionCosts.pruneVictims(s.sessionCache, time.Now())
-		s.mu.Unlock()
+		s.view.mu.Unlock()
 		for _, pod := range survivors {
 			s.deletionCosts.unmark(ctx, pod)
 		}

@@ -54,7 +54,7 @@ func TestScaleDownWaitsUntilTheDrainedPodIsMarked(t *testing.T) {
 		d := offlineDriver()
 		d.client = apiClient
 		d.deletionCosts = newDeletionCosts(apiClient, d.log)
-		d.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 2", ""))
+		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 2", ""))
 		_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{
 			Function: "web",
 			Replicas: c.replicas,

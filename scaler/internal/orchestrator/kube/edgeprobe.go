@@ -61,18 +61,23 @@ func (d *Driver) probeEdgesWhileSilent(
 			return
 		case <-ticker.C:
 		}
-		probes := edgeHealth{failed: probeEdges(ctx, d.edgesToProbe(readEdgePorts()))}
+		reports := readEdgePorts()
+		var edges []edgePod
+		d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+			edges = cluster.routing.edgesToProbe(reports)
+			return nil
+		})
+		probes := edgeHealth{failed: probeEdges(ctx, edges)}
 		probes.isCutOff = len(probes.failed) > 0 && !reachesQueue(ctx)
-		d.mu.Lock()
-		if d.activeWatch != nil {
-			d.cluster.routing.probes = probes
-		}
-		d.mu.Unlock()
+		d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+			cluster.routing.probes = probes
+			return nil
+		})
 		hasChanged := !maps.Equal(probes.failed, previous.failed) || probes.isCutOff != previous.isCutOff
 		if hasChanged && len(probes.failed) > 0 && ctx.Err() == nil {
 			d.log.Warn("edges failed their probe", "edges", slices.Sorted(maps.Keys(probes.failed)),
 				"queue_reachable", !probes.isCutOff)
-			d.routingChanged.Send()
+			d.view.routingChanged.Send()
 		}
 		previous = probes
 	}
@@ -80,14 +85,12 @@ func (d *Driver) probeEdgesWhileSilent(
 
 // edgesToProbe returns all ready edges if any of them is silent, because one may leave a slice only if another is
 // known to respond.
-func (d *Driver) edgesToProbe(reports map[string]orchestrator.EdgePorts) []edgePod {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil || len(d.cluster.routing.ownSlices) == 0 {
+func (r *serviceRouting) edgesToProbe(reports map[string]orchestrator.EdgePorts) []edgePod {
+	if len(r.ownSlices) == 0 {
 		return nil
 	}
 	var ready []edgePod
-	for _, edge := range d.cluster.routing.edges {
+	for _, edge := range r.edges {
 		if edge.isReady && len(edge.addresses) > 0 {
 			ready = append(ready, edge)
 		}

@@ -129,56 +129,48 @@ func (cluster *clusterCache) buildEnvironment(namespace string, e *environment) 
 
 // Environments implements orchestrator.EnvironmentLister. It builds them only now, so that a burst of pods costs one
 // walk of their namespace.
-func (d *Driver) Environments() map[string]*orchestrator.Environment {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cluster == nil {
-		return nil
-	}
-	all := make(map[string]*orchestrator.Environment, len(d.cluster.environments.byNamespace))
-	for namespace, e := range d.cluster.environments.byNamespace {
+func (d *Driver) Environments() (all map[string]*orchestrator.Environment) {
+	d.view.withLatest(func(cluster *clusterCache) { all = cluster.buildEnvironments() })
+	return all
+}
+
+func (cluster *clusterCache) buildEnvironments() map[string]*orchestrator.Environment {
+	all := make(map[string]*orchestrator.Environment, len(cluster.environments.byNamespace))
+	for namespace, e := range cluster.environments.byNamespace {
 		if e.built == nil {
-			e.built = d.cluster.buildEnvironment(namespace, e)
+			e.built = cluster.buildEnvironment(namespace, e)
 		}
 		all[namespace] = e.built
 	}
 	return all
 }
 
-// notifyOfEnvironments tells the sink if an environment has changed. The caller holds mu.
-func (s *watchSession) notifyOfEnvironments() {
-	if sink, ok := s.sink.(orchestrator.EnvironmentSink); ok && s.sessionCache.environments.hasChanged {
-		s.sessionCache.environments.hasChanged = false
-		sink.EnvironmentsChanged()
-	}
-}
-
 // cronJobResources returns the CronJobs that may declare environments. The watch of jobs cannot tell: it runs only on
 // the leader, and after its first function table. Where jobs are not allowed, a CronJob declares nothing.
-func (d *Driver) cronJobResources() (resources []watchedResource) {
-	if d.scope.Single() != "" {
+func (s *watchSession) cronJobResources() (resources []watchedResource) {
+	if s.scope.Single() != "" {
 		return nil
 	}
-	namespaces := d.scope.Watched
-	if namespaces[0] == "" && d.scope.Own != "" { // see jobNamespaces in package jobs
-		namespaces = []string{"", d.scope.Own}
+	namespaces := s.scope.Watched
+	if namespaces[0] == "" && s.scope.Own != "" { // see jobNamespaces in package jobs
+		namespaces = []string{"", s.scope.Own}
 	}
 	for _, namespace := range namespaces {
 		resources = append(resources, watchedResource{
 			ResourceClient: apiclient.ResourceClient{
-				Client:    d.client.Batch,
+				Client:    s.client.Batch,
 				Resource:  "cronjobs",
 				Namespace: namespace,
 			},
 			group:         "batch",
 			exampleObject: &batchv1.CronJob{},
 			trim:          trimCronJobToMetadata,
-			put: func(s *watchSession, o any) []workloadRef {
+			put: func(o any) []workloadRef {
 				c := o.(*batchv1.CronJob)
 				s.sessionCache.setDeclarer(workloadRef{c.Namespace, kindCronJob, c.Name}, job.IsJob(c.Annotations))
 				return nil
 			},
-			remove: func(s *watchSession, namespace, name string) []workloadRef {
+			remove: func(namespace, name string) []workloadRef {
 				s.sessionCache.setDeclarer(workloadRef{namespace, kindCronJob, name}, false)
 				return nil
 			},

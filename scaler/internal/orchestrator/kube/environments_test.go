@@ -13,7 +13,7 @@ import (
 
 // describeEnvironment returns the state of the environment "ns".
 func describeEnvironment(cluster *clusterCache) string {
-	e := (&Driver{cluster: cluster}).Environments()["ns"]
+	e := (&Driver{view: &clusterView{cluster: cluster}}).Environments()["ns"]
 	if e == nil {
 		return "none"
 	}

@@ -34,7 +34,7 @@ func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
 	}
 	d := offlineDriver()
 	d.client = apiClient
-	d.cacheAndPublish(cached)
+	d.view.cacheAndPublish(cached)
 	_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "llm", IfRevision: cached.revision()})
 	var conflict *orchestrator.ConflictError
 	if !errors.As(err, &conflict) || conflict.Current.DesiredReplicas != 1 {

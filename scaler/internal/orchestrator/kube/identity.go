@@ -9,7 +9,7 @@ import (
 )
 
 // updateClaims records the addresses of a pod, which is nil after its deletion. It publishes the job runs that this
-// affects, and returns the workloads. The caller holds mu.
+// affects, and returns the workloads. The caller holds view.mu.
 func (s *watchSession) updateClaims(name objectName, pod *corev1.Pod) (changed []workloadRef) {
 	claimant := types.NamespacedName{
 		Namespace: name.namespace,

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -24,7 +23,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
@@ -78,6 +76,7 @@ type Driver struct {
 	sleeping       *sleepTracker
 	sleepStore     sleepStore
 	deletionCosts  *deletionCosts
+	view           *clusterView
 	eventSender    events.Sender
 	sliceClient    *apiclient.Client
 	servicePorts   function.PortRanges
@@ -85,18 +84,10 @@ type Driver struct {
 	handover       atomic.Pointer[override.Handover] // see serviceState
 	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
-	mu                 sync.Mutex
-	cluster            *clusterCache        // nil until the first listing completes
-	activeWatch        *watchSession        // the running watch; nil until it has listed everything
-	publishedWorkloads map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
-	highestEpoch       uint64               // highest fencing token seen in a request of a leading scaler
-	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
-	// has been forbidden, or zero. Only the Watch goroutine uses it.
-	forbiddenSince map[string]time.Time
-	problems       problemReporter
+	mu           sync.Mutex
+	highestEpoch uint64 // highest fencing token seen in a request of a leading scaler
 
-	routingChanged notify.Signal // wakes RouteServices
-	events         *events.Recorder
+	events *events.Recorder
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -120,16 +111,13 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{
-		scope:              apiclient.Scope{Own: ownNamespace},
-		informers:          &apiclient.Informers{},
-		permissions:        apiclient.NewPermissions(log),
-		log:                log,
-		publishedWorkloads: map[workloadRef]bool{},
-		forbiddenSince:     map[string]time.Time{},
-		routingChanged:     notify.NewSignal(),
-		servicePorts:       options.ServicePorts,
-		events:             events.NewRecorder(log),
-		eventSender:        events.Sender{Log: log},
+		scope:        apiclient.Scope{Own: ownNamespace},
+		informers:    &apiclient.Informers{},
+		permissions:  apiclient.NewPermissions(log),
+		log:          log,
+		servicePorts: options.ServicePorts,
+		events:       events.NewRecorder(log),
+		eventSender:  events.Sender{Log: log},
 	}
 	d.scope.Watched, err = parseNamespaces(options.Namespaces, ownNamespace)
 	if err != nil {
@@ -145,7 +133,7 @@ func New(options Options) (*Driver, error) {
 		namespace: ownNamespace,
 	}
 	d.deletionCosts = newDeletionCosts(d.client, log)
-	d.problems = problemReporter{events: d.events}
+	d.view = newClusterView(d.sleeping, d.events)
 	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err

@@ -10,25 +10,8 @@ import (
 // and Ingress controllers learn that the Service leads to its pods.
 const leaveDelay = 5 * time.Second
 
-// tryDelayDeletion reports whether the sink must keep a workload that is no longer a function. If so, the workload is
-// published again after leaveDelay. The caller holds mu.
-func (s *watchSession) tryDelayDeletion(r workloadRef) bool {
-	o := s.cluster.workloads[r]
-	if o == nil || o.directAccessRefusal != "" || len(s.cluster.routing.byTarget[objectName{r.namespace, r.name}]) == 0 {
-		return false
-	}
-	if deleteAt, isLeaving := s.cluster.leavingUntil[r]; isLeaving {
-		return time.Now().Before(deleteAt)
-	}
-	s.cluster.leavingUntil[r] = time.Now().Add(leaveDelay)
-	time.AfterFunc(leaveDelay, func() {
-		s.applyChange(func() []workloadRef { return []workloadRef{r} }) // does nothing once the session has ended
-	})
-	return true
-}
-
 // putRoutedService is putService, except that a routed Service that gets its selector back keeps its edge ports for
-// leaveDelay. The caller holds mu.
+// leaveDelay. The caller holds view.mu.
 func (s *watchSession) putRoutedService(service *corev1.Service) []workloadRef {
 	r := &s.sessionCache.routing
 	name := objectName{service.Namespace, service.Name}

@@ -14,7 +14,10 @@ import (
 
 // restoreService gives the Service shop its selector back, and removes its annotation.
 func (f *routingFixture) restoreService() *watchSession {
-	s := &watchSession{Driver: &Driver{}, sessionCache: f.clusterCache}
+	s := &watchSession{
+		view:         &clusterView{},
+		sessionCache: f.clusterCache,
+	}
 	s.applyChange(func() []workloadRef {
 		return s.putRoutedService(&corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "shop"},
@@ -29,7 +32,7 @@ func TestRestoredServiceKeepsItsEdgePortForAWhile(t *testing.T) {
 		f := newServedFixture()
 		f.expectSteps(t, "edge:21000")
 		s := f.restoreService()
-		s.mu.Lock()
+		s.view.mu.Lock()
 		f.expectSteps(t, "edge:21000") // until Kubernetes lists the pods
 		f.routing.putSlice(&discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "ns",
@@ -40,11 +43,11 @@ func TestRestoredServiceKeepsItsEdgePortForAWhile(t *testing.T) {
 		if ports := f.workload().ServicePorts; len(ports) != 1 {
 			t.Errorf("the edges serve %v while connections are on their way", ports)
 		}
-		s.mu.Unlock()
+		s.view.mu.Unlock()
 
 		notify.Sleep(t.Context(), leaveDelay+time.Millisecond)
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		s.view.mu.Lock()
+		defer s.view.mu.Unlock()
 		f.reconcile(true)
 		if remaining := f.routing.slicesByService[objectName{"ns", "shop"}]; len(remaining) != 1 ||
 			remaining["shop-abcde"] == nil || len(f.workload().ServicePorts) > 0 {
@@ -60,8 +63,8 @@ func TestServiceThatIsRoutedAgainAtOnceStaysRouted(t *testing.T) {
 		s := f.restoreService()
 		s.applyChange(func() []workloadRef { f.addService("ns", "shop", corev1.ServiceSpec{}); return nil })
 		notify.Sleep(t.Context(), 2*leaveDelay)
-		s.mu.Lock()
-		defer s.mu.Unlock()
+		s.view.mu.Lock()
+		defer s.view.mu.Unlock()
 		f.expectSteps(t, "edge:21000")
 	})
 }

@@ -42,7 +42,7 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		if storedRecords == nil {
 			var valid sleepRecords
 			storedRecords, valid, err = d.sleepStore.load(ctx)
-			d.mergeSleepRecords(valid)
+			d.view.mergeSleepRecords(valid)
 		}
 		restorePostponed, restoreErr := d.restoreWorkloads(ctx, mustStayAtZero)
 		if err == nil {
@@ -70,7 +70,7 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		case <-d.sleeping.changed:
 		case <-retryTimer:
 		case <-repeatTicker.C:
-			d.repeatWarnings()
+			d.view.repeatWarnings()
 		}
 	}
 	if storedRecords != nil {
@@ -81,47 +81,13 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 	}
 }
 
-// setLeading records whether this scaler is the elected leader of the scalers. Only the leader records
-// warning Events.
-func (d *Driver) setLeading(leading bool) {
-	d.handover.Store(nil)
-	d.mu.Lock()
-	d.problems.setLeading(leading)
-	if leading && d.cluster != nil {
-		// Warnings about something that resets a workload's replicas are based on the recorded replica
-		// changes. Those seen as a standby are useless, because a standby cannot tell the leader's
-		// scale-downs from a user's.
-		clear(d.cluster.replicaChanges)
-	}
-	d.mu.Unlock()
-	if leading {
-		d.repeatWarnings()
-	}
-}
-
-// repeatWarnings records the Events of all current problems again. It also republishes the workloads with a
-// history of replica changes, so that warnings about changes that are no longer recent disappear.
-func (d *Driver) repeatWarnings() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil {
-		return
-	}
-	d.problems.reportAll(d.cluster)
-	for r := range d.cluster.replicaChanges {
-		d.activeWatch.publishWorkloads([]workloadRef{r})
-	}
-}
-
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
 // postponed is true if one was skipped because mustStayAtZero returned true for it, or an old pod is stopping.
 func (d *Driver) restoreWorkloads(
 	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
 ) (postponed bool, err error) {
-	for o, replicas := range d.sweepSleepRecords() {
-		d.mu.Lock()
-		name := d.cluster.functionName(o.workloadRef)
-		d.mu.Unlock()
+	for o, replicas := range d.view.sweepSleepRecords() {
+		name := d.view.functionName(o.workloadRef)
 		if mustStayAtZero(name, o.namespace) {
 			postponed = true
 			continue
@@ -140,10 +106,16 @@ func (d *Driver) restoreWorkloads(
 			err = fmt.Errorf("restore %s: %w", o.key(), patchErr)
 			continue
 		}
-		d.cacheScaleResult(o, replicas, resourceVersion)
+		d.view.cacheScaleResult(o, replicas, resourceVersion)
 		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
 		d.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
 	}
 	return postponed, err
+}
+
+// setLeading tells the parts whether this scaler is the elected leader.
+func (d *Driver) setLeading(leading bool) {
+	d.handover.Store(nil)
+	d.view.setLeading(leading)
 }

@@ -19,32 +19,32 @@ var _ orchestrator.NamespaceLister = (*Driver)(nil)
 
 const kindNamespace = "Namespace"
 
-func (d *Driver) namespaceClient() apiclient.ResourceClient {
+func namespaceClient(client *apiclient.Client) apiclient.ResourceClient {
 	return apiclient.ResourceClient{
-		Client:   d.client.Core,
+		Client:   client.Core,
 		Resource: "namespaces",
 	}
 }
 
 // namespaceResources returns the resource for Namespaces if all are watched. Only a ClusterRole can grant it.
-func (d *Driver) namespaceResources() []watchedResource {
-	if !d.scope.WatchesAll() {
+func (s *watchSession) namespaceResources() []watchedResource {
+	if !s.scope.WatchesAll() {
 		return nil
 	}
 	return []watchedResource{{
-		ResourceClient:    d.namespaceClient(),
+		ResourceClient:    namespaceClient(s.client),
 		impactIfForbidden: "annotations on Namespaces are not read, and deleted previews are not erased",
 		exampleObject:     &corev1.Namespace{},
 		trim:              trimNamespace,
-		put: func(s *watchSession, o any) []workloadRef {
-			s.putNamespace(s.toNamespace(o.(*corev1.Namespace)))
+		put: func(o any) []workloadRef {
+			s.putNamespace(toNamespace(o.(*corev1.Namespace), s.scope.Own))
 			return nil
 		},
-		remove: func(s *watchSession, _, name string) []workloadRef {
+		remove: func(_, name string) []workloadRef {
 			s.removeNamespace(name)
 			return nil
 		},
-		onForbidden: func(s *watchSession, _ string) { s.sessionCache.namespacesForbidden = true },
+		onForbidden: func(_ string) { s.sessionCache.namespacesForbidden = true },
 	}}
 }
 
@@ -57,7 +57,7 @@ func trimNamespace(object any) (any, error) {
 	return apiclient.TrimMeta(object)
 }
 
-func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
+func toNamespace(object *corev1.Namespace, ownNamespace string) *orchestrator.Namespace {
 	n := &orchestrator.Namespace{
 		Name:        object.Name,
 		UID:         string(object.UID),
@@ -67,7 +67,7 @@ func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
 	if n.IsAnnotated {
 		n.Settings = function.ParseNamespace(object.Annotations)
 	}
-	if n.Settings.IsPreview && n.Name == d.scope.Own {
+	if n.Settings.IsPreview && n.Name == ownNamespace {
 		n.Settings.IsPreview = false
 		n.Settings.Warnings = append(n.Settings.Warnings,
 			function.AnnotationPreview+" is ignored, because SlimFaas runs in this namespace")
@@ -75,7 +75,7 @@ func (d *Driver) toNamespace(object *corev1.Namespace) *orchestrator.Namespace {
 	return n
 }
 
-// putNamespace stores a Namespace and publishes it if it has changed. The caller holds mu.
+// putNamespace stores a Namespace and publishes it if it has changed. The caller holds view.mu.
 func (s *watchSession) putNamespace(n *orchestrator.Namespace) {
 	cluster := s.sessionCache
 	if reflect.DeepEqual(cluster.namespaces[n.Name], n) {
@@ -84,11 +84,11 @@ func (s *watchSession) putNamespace(n *orchestrator.Namespace) {
 	cluster.namespaces[n.Name] = n
 	cluster.setDeclarer(workloadRef{n.Name, kindNamespace, n.Name}, n.IsAnnotated)
 	cluster.invalidateEnvironment(n.Name)
-	if !s.snapshotDelivered {
+	if !s.isPublishing() {
 		return
 	}
-	s.problems.reportNamespace(n)
-	if sink, ok := s.sink.(orchestrator.NamespaceSink); ok {
+	s.view.problems.reportNamespace(n)
+	if sink, ok := s.feed.sink.(orchestrator.NamespaceSink); ok {
 		sink.NamespaceChanged(n)
 	}
 }
@@ -97,29 +97,20 @@ func (s *watchSession) putNamespace(n *orchestrator.Namespace) {
 func (s *watchSession) removeNamespace(name string) {
 	delete(s.sessionCache.namespaces, name)
 	s.sessionCache.setDeclarer(workloadRef{name, kindNamespace, name}, false)
-	if sink, ok := s.sink.(orchestrator.NamespaceSink); ok && s.snapshotDelivered {
+	if sink, ok := s.feed.sink.(orchestrator.NamespaceSink); ok && s.isPublishing() {
 		sink.NamespaceDeleted(name)
 	}
 }
 
 // keepNamespacesIfForbidden gives a new session's cache the last known Namespaces if it may not read them. Production
-// then keeps its defaults, and previews keep their host names. The caller holds mu.
+// then keeps its defaults, and previews keep their host names. The caller holds view.mu.
 func (s *watchSession) keepNamespacesIfForbidden() {
-	if !s.sessionCache.namespacesForbidden || s.cluster == nil {
+	if !s.sessionCache.namespacesForbidden || s.view.cluster == nil {
 		return
 	}
-	for _, n := range s.cluster.namespaces {
+	for _, n := range s.view.cluster.namespaces {
 		s.putNamespace(n)
 	}
-}
-
-// publishNamespaces sends the sink the Namespaces of a complete listing. The caller holds mu.
-func (s *watchSession) publishNamespaces() {
-	sink, ok := s.sink.(orchestrator.NamespaceSink)
-	if !ok || !s.scope.WatchesAll() {
-		return
-	}
-	sink.ResetNamespaces(maps.Clone(s.cluster.namespaces), !s.cluster.namespacesForbidden)
 }
 
 // isPreview reports whether a namespace is a preview.
@@ -134,12 +125,12 @@ func (d *Driver) ListNamespaces(ctx context.Context) (map[string]*orchestrator.N
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	var list corev1.NamespaceList
-	if err := d.namespaceClient().Request(metav1.ListOptions{}).Do(ctx).Into(&list); err != nil {
+	if err := namespaceClient(d.client).Request(metav1.ListOptions{}).Do(ctx).Into(&list); err != nil {
 		return nil, fmt.Errorf("list namespaces: %w", err)
 	}
 	byName := make(map[string]*orchestrator.Namespace, len(list.Items))
 	for i := range list.Items {
-		byName[list.Items[i].Name] = d.toNamespace(&list.Items[i])
+		byName[list.Items[i].Name] = toNamespace(&list.Items[i], d.scope.Own)
 	}
 	if list.Continue != "" || byName[d.scope.Own] == nil {
 		return nil, fmt.Errorf("list namespaces: the response is incomplete: it has %d, and should have %s",

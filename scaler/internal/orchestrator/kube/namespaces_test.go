@@ -11,14 +11,18 @@ import (
 )
 
 func putTestNamespace(s *watchSession, name string, annotations map[string]string) {
-	s.putNamespace(s.toNamespace(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations}}))
+	object := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations}}
+	s.putNamespace(toNamespace(object, s.scope.Own))
 }
 
 func TestAnnotatedNamespaceIsAnEnvironment(t *testing.T) {
 	t.Parallel()
-	d := &Driver{scope: apiclient.Scope{Own: "own"}}
-	s := &watchSession{Driver: d, sessionCache: newClusterCache("")}
-	d.cluster = s.sessionCache
+	d := &Driver{
+		scope: apiclient.Scope{Own: "own"},
+		view:  &clusterView{},
+	}
+	s := d.newWatchSession(nil, nil)
+	d.view.cluster = s.sessionCache
 	preview := map[string]string{function.AnnotationPreview: "true"}
 	putTestNamespace(s, "plain", map[string]string{"team": "a"})
 	putTestNamespace(s, "staging", map[string]string{function.AnnotationIdleTimeout: "5m"})
@@ -38,10 +42,10 @@ func TestAnnotatedNamespaceIsAnEnvironment(t *testing.T) {
 	}
 	check("at first")
 
-	next := &watchSession{Driver: d, sessionCache: newClusterCache("")}
+	next := d.newWatchSession(nil, nil)
 	next.sessionCache.namespacesForbidden = true
 	next.keepNamespacesIfForbidden()
-	d.cluster = next.sessionCache
+	d.view.cluster = next.sessionCache
 	check("after the permission was lost")
 
 	putTestNamespace(next, "pr-1", map[string]string{function.AnnotationPreview: "false"})
@@ -53,8 +57,11 @@ func TestAnnotatedNamespaceIsAnEnvironment(t *testing.T) {
 func TestNamespacesAreReadOnlyIfAllAreWatched(t *testing.T) {
 	t.Parallel()
 	for want, namespaces := range [][]string{{"a", "b"}, {""}} {
-		d := &Driver{scope: apiclient.Scope{Watched: namespaces}, client: &apiclient.Client{}}
-		if got := len(d.namespaceResources()); got != want {
+		s := &watchSession{
+			scope:  apiclient.Scope{Watched: namespaces},
+			client: &apiclient.Client{},
+		}
+		if got := len(s.namespaceResources()); got != want {
 			t.Errorf("watching %q: %d resources for Namespaces, want %d", namespaces, got, want)
 		}
 	}

@@ -118,7 +118,7 @@ func TestWakeWaitsForPodThatTheWatchHasNotShown(t *testing.T) {
 		}
 		d := offlineDriver()
 		d.client = apiClient
-		d.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 0, strategy: {type: Recreate}", ""))
+		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 0, strategy: {type: Recreate}", ""))
 		_, wakeErr := d.Wake(t.Context(), "web", "", 1)
 		_, scaleErr := d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "web", Replicas: 2})
 		if !errors.Is(wakeErr, c.want) || !errors.Is(scaleErr, c.want) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -13,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 const (
@@ -49,6 +51,43 @@ func (cluster *clusterCache) isMissingPod(r workloadRef) bool {
 	return len(cluster.podsByOwner[r]) < o.replicas
 }
 
+// missingPods queues the StatefulSets that are missing a pod, for pollPodCreateErrors. It is part of a feed.
+type missingPods struct {
+	isPolled map[workloadRef]bool // those for which pollPodCreateError is running or queued
+	queued   []workloadRef
+	added    notify.Signal
+}
+
+// check queues r if it is missing a pod and is not polled yet.
+func (m *missingPods) check(cluster *clusterCache, r workloadRef) {
+	if !m.isPolled[r] && cluster.isMissingPod(r) {
+		m.isPolled[r] = true
+		m.queued = append(m.queued, r)
+		m.added.Send()
+	}
+}
+
+// pollPodCreateErrors runs pollPodCreateError in the background for each queued StatefulSet, until ctx is done.
+func (s *watchSession) pollPodCreateErrors(ctx context.Context) {
+	var polls sync.WaitGroup
+	defer polls.Wait()
+	missing := &s.feed.missingPods
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-missing.added:
+		}
+		s.view.mu.Lock()
+		queued := missing.queued
+		missing.queued = nil
+		s.view.mu.Unlock()
+		for _, r := range queued {
+			polls.Go(func() { s.pollPodCreateError(ctx, r) })
+		}
+	}
+}
+
 // pollPodCreateError reads a StatefulSet's Events for as long as it is missing a pod, and publishes the
 // reason as part of the workload's state.
 func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
@@ -80,27 +119,30 @@ func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
 		default:
 			s.permissions.Clear("events", r.namespace)
 		}
-		s.mu.Lock()
-		if s.cluster.podCreateErrors[r] != reason {
-			s.cluster.podCreateErrors[r] = reason
-			s.publishWorkloads([]workloadRef{r})
-		}
-		s.mu.Unlock()
+		s.applyChange(func() []workloadRef {
+			if s.sessionCache.podCreateErrors[r] == reason {
+				return nil
+			}
+			s.sessionCache.podCreateErrors[r] = reason
+			return []workloadRef{r}
+		})
 	}
 }
 
 // recheckMissingPod reports whether the StatefulSet is still missing a pod. If not, it clears the recorded
 // error and marks pollPodCreateError as no longer running for it.
 func (s *watchSession) recheckMissingPod(r workloadRef) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.cluster.isMissingPod(r) {
+	s.view.mu.Lock()
+	defer s.view.mu.Unlock()
+	if s.sessionCache.isMissingPod(r) {
 		return true
 	}
-	delete(s.isPollingCreateError, r)
-	if s.cluster.podCreateErrors[r] != "" {
-		delete(s.cluster.podCreateErrors, r)
-		s.publishWorkloads([]workloadRef{r})
+	delete(s.feed.missingPods.isPolled, r)
+	if s.sessionCache.podCreateErrors[r] != "" {
+		delete(s.sessionCache.podCreateErrors, r)
+		if s.isPublishing() {
+			s.view.publishWorkloads([]workloadRef{r})
+		}
 	}
 	return false
 }

@@ -169,7 +169,7 @@ func TestConformanceOfWarnings(t *testing.T) {
 	d, _ := env.startLeader()
 	replicasAndWarnings := func(name string) func() string {
 		return func() string {
-			w, _, _ := d.lookupFunction(name)
+			w, _, _ := d.view.lookupFunction(name)
 			return fmt.Sprint(w.DesiredReplicas, w.DriverWarnings)
 		}
 	}

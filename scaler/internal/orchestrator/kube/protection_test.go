@@ -21,21 +21,16 @@ import (
 
 // offlineDriver returns a driver with an empty cache and no client, so any request to an API server panics.
 func offlineDriver() *Driver {
+	log := slog.New(slog.DiscardHandler)
 	d := &Driver{
-		log:                slog.New(slog.DiscardHandler),
-		cluster:            newClusterCache("ns"),
-		permissions:        apiclient.NewPermissions(slog.New(slog.DiscardHandler)),
-		publishedWorkloads: map[workloadRef]bool{},
-		events:             events.NewRecorder(slog.New(slog.DiscardHandler)),
+		log:         log,
+		permissions: apiclient.NewPermissions(log),
+		events:      events.NewRecorder(log),
 	}
-	d.sleeping = newSleepTracker(d.events, d.log)
-	d.problems = problemReporter{events: d.events}
-	d.activeWatch = &watchSession{
-		Driver:               d,
-		sink:                 &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}},
-		isPollingCreateError: map[workloadRef]bool{},
-		startCreateErrorPoll: func(workloadRef) {},
-	}
+	d.sleeping = newSleepTracker(d.events, log)
+	d.view = newClusterView(d.sleeping, d.events)
+	d.view.cluster = newClusterCache("ns")
+	d.view.feed = newFeed(&scaleRecorder{scales: map[string]orchestrator.ScaleResult{}})
 	return d
 }
 
@@ -67,8 +62,8 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.cacheAndPublish(objectFromStatefulSet(set))
-		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDownReason != "") != wantProtected {
+		d.view.cacheAndPublish(objectFromStatefulSet(set))
+		if w, _, _ := d.view.lookupFunction("db"); (w.NoScaleDownReason != "") != wantProtected {
 			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allowDeletion, w.NoScaleDownReason)
 		}
 		for replicas := 0; wantProtected && replicas < 3; replicas++ {
@@ -116,13 +111,13 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 		"recreated":                             {[]*workloadObject{recreated}, 0, ""},
 	} {
 		d := offlineDriver()
-		d.cacheAndPublish(asFunction(1, 3))
-		d.rememberScaledToZero(asFunction(1, 3))
+		d.view.cacheAndPublish(asFunction(1, 3))
+		d.view.rememberScaledToZero(asFunction(1, 3))
 		for _, o := range c.observed {
-			d.cacheAndPublish(o)
+			d.view.cacheAndPublish(o)
 		}
 		got := 0
-		for _, replicas := range d.sweepSleepRecords() {
+		for _, replicas := range d.view.sweepSleepRecords() {
 			got = replicas
 		}
 		if events := takeEventReasons(d); got != c.wantRestoredReplicas || events != c.wantEvents {
@@ -135,8 +130,8 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
-	d.rememberScaledToZero(testDeployment("web", 1, 1, nil))
-	d.cacheAndPublish(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
+	d.view.rememberScaledToZero(testDeployment("web", 1, 1, nil))
+	d.view.cacheAndPublish(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
 	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool {
 		return name == "web" && namespace == "ns"
 	})
@@ -155,20 +150,20 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		}
 	}
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
-	d.cacheAndPublish(testDeployment("web", 1, 1, invalid))
+	d.view.cacheAndPublish(testDeployment("web", 1, 1, invalid))
 	expectEvents("as a standby", "")
 	d.setLeading(true)
 	expectEvents("as the new leader", reasonInvalidAnnotations)
-	d.cacheAndPublish(testDeployment("web", 2, 1, invalid))
+	d.view.cacheAndPublish(testDeployment("web", 2, 1, invalid))
 	expectEvents("with the same annotations", "")
-	d.cacheAndPublish(testDeployment("web", 3, 1, nil))
+	d.view.cacheAndPublish(testDeployment("web", 3, 1, nil))
 	expectEvents("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
 		pod := podtest.New()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
-		d.activeWatch.publishWorkloads(d.cluster.putPod(pod))
+		d.view.publishWorkloads(d.view.cluster.putPod(pod))
 	}
 	expectEvents("without its image", reasonFailedStart)
 }
@@ -186,21 +181,21 @@ func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 		"scaled up again by another SlimFaas scaler": {apiclient.UserAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
-		d.cacheAndPublish(testDeployment("web", 0, c.replicas, nil))
+		d.view.cacheAndPublish(testDeployment("web", 0, c.replicas, nil))
 		for round := range int64(c.resetCount) {
-			_, before, _ := d.lookupFunction("web")
-			d.cacheAndPublish(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
-			d.cacheScaleResult(before, 0, "")
+			_, before, _ := d.view.lookupFunction("web")
+			d.view.cacheAndPublish(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
+			d.view.cacheScaleResult(before, 0, "")
 			reset := testDeployment("web", 2*round+2, c.replicas, nil)
 			reset.replicasOwnership.manager = c.fieldManager
-			d.cacheAndPublish(reset)
+			d.view.cacheAndPublish(reset)
 		}
-		w, o, _ := d.lookupFunction("web")
+		w, o, _ := d.view.lookupFunction("web")
 		if strings.Contains(fmt.Sprint(w.DriverWarnings),
 			c.fieldManager+`") keeps resetting its replicas to 2`) != c.wantWarning {
 			t.Errorf("%s: notes %q", name, w.DriverWarnings)
 		}
-		if lateWarning := resetWarning(d.cluster.replicaChanges[o.workloadRef],
+		if lateWarning := resetWarning(d.view.cluster.replicaChanges[o.workloadRef],
 			time.Now().Add(resetWindow)); lateWarning != "" {
 			t.Errorf("%s: an hour later: %s", name, lateWarning)
 		}
@@ -228,12 +223,12 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.cluster.putPod(pod)
+		d.view.cluster.putPod(pod)
 		if reason := d.ExplainMissingFunction("web.ns"); !strings.Contains(reason, c.want) ||
 			(reason == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", c.kind, reason, c.want)
 		}
-		d.cluster.removePod("ns", "web-0")
+		d.view.cluster.removePod("ns", "web-0")
 		if reason := d.ExplainMissingFunction("web"); reason != "" {
 			t.Errorf("%s without pods: %q", c.kind, reason)
 		}

@@ -20,19 +20,19 @@ var _ orchestrator.OutputReader = (*Driver)(nil)
 func (d *Driver) CopyReplicaOutput(
 	ctx context.Context, w io.Writer, function, replica string, options logquery.Options,
 ) error {
-	_, o, err := d.lookupFunction(function)
+	_, o, err := d.view.lookupFunction(function)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", function, err)
 	}
 	var pod *corev1.Pod
-	d.mu.Lock()
-	for _, tracked := range d.cluster.podsByOwner[o.workloadRef] {
-		if tracked.pod.Name == replica ||
-			(replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp))) {
-			pod = tracked.pod
+	d.view.withLatest(func(cluster *clusterCache) {
+		for _, tracked := range cluster.podsByOwner[o.workloadRef] {
+			if tracked.pod.Name == replica ||
+				(replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp))) {
+				pod = tracked.pod
+			}
 		}
-	}
-	d.mu.Unlock()
+	})
 	if pod == nil {
 		return fmt.Errorf("%w: %s has no such pod, and Kubernetes keeps no logs of deleted pods",
 			orchestrator.ErrNotFound, function)

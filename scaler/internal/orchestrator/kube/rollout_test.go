@@ -83,7 +83,7 @@ func TestServiceWithSelectorKeepsItsTargetAwake(t *testing.T) {
 	t.Parallel()
 	f := newRoutingFixture(21000)
 	f.routing.portRange = nil // the rule also holds where no Service may be routed
-	d := &Driver{cluster: f.clusterCache}
+	d := &Driver{view: &clusterView{cluster: f.clusterCache}}
 	f.addService("ns", "shop", corev1.ServiceSpec{Selector: map[string]string{"app": "web"}})
 	if w := f.workload(); !strings.Contains(w.StayAwakeReason, "Service shop") || w.NoScaleDownReason != "" {
 		t.Errorf("the reasons are %q and %q", w.StayAwakeReason, w.NoScaleDownReason)

@@ -33,10 +33,10 @@ var _ orchestrator.ServiceRouter = (*Driver)(nil)
 
 // sliceResource returns how EndpointSlices are watched in a namespace. They are read wherever functions are
 // watched, so that a slice keeps its port reserved even where the scaler may no longer delete it.
-func (d *Driver) sliceResource(namespace string) watchedResource {
+func (s *watchSession) sliceResource(namespace string) watchedResource {
 	return watchedResource{
 		ResourceClient: apiclient.ResourceClient{
-			Client:    d.client.Discovery,
+			Client:    s.client.Discovery,
 			Resource:  resourceSlices,
 			Namespace: namespace,
 		},
@@ -44,20 +44,20 @@ func (d *Driver) sliceResource(namespace string) watchedResource {
 		impactIfForbidden: "Services are not routed through the edges",
 		exampleObject:     &discoveryv1.EndpointSlice{},
 		trim:              trimSlice,
-		put: func(s *watchSession, o any) []workloadRef {
+		put: func(o any) []workloadRef {
 			return s.notifyRouter(s.sessionCache.routing.putSlice(o.(*discoveryv1.EndpointSlice)))
 		},
-		remove: func(s *watchSession, ns, name string) []workloadRef {
+		remove: func(ns, name string) []workloadRef {
 			return s.notifyRouter(s.sessionCache.routing.removeSlice(objectName{ns, name}))
 		},
-		onForbidden: func(s *watchSession, ns string) { s.sessionCache.routing.slicesForbidden[ns] = true },
+		onForbidden: func(ns string) { s.sessionCache.routing.slicesForbidden[ns] = true },
 	}
 }
 
 // notifyRouter wakes RouteServices if a change affects any workload, and returns changed.
-func (d *Driver) notifyRouter(changed []workloadRef) []workloadRef {
+func (s *watchSession) notifyRouter(changed []workloadRef) []workloadRef {
 	if len(changed) > 0 {
-		d.routingChanged.Send()
+		s.view.routingChanged.Send()
 	}
 	return changed
 }
@@ -96,7 +96,7 @@ func (d *Driver) RouteServices(
 		}
 		select {
 		case <-ctx.Done():
-		case <-d.routingChanged:
+		case <-d.view.routingChanged:
 		case <-edgePortsChanged:
 		case <-poll:
 		}
@@ -107,18 +107,17 @@ func (d *Driver) RouteServices(
 func (d *Driver) planRouting(
 	allocator *portAllocator, reports map[string]orchestrator.EdgePorts,
 ) (plan slicePlan, isIdle bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil {
-		return plan, false
-	}
-	routing, isLeading := &d.cluster.routing, d.problems.lastCheck != nil
-	routing.handover = nil
-	if isLeading {
-		routing.handover = d.handover.Load()
-	}
-	plan = d.cluster.planSlices(time.Now(), allocator, reports, isLeading)
-	return plan, len(routing.services)+len(routing.ownSlices) == 0
+	d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+		routing, isLeading := &cluster.routing, d.view.problems.lastCheck != nil
+		routing.handover = nil
+		if isLeading {
+			routing.handover = d.handover.Load()
+		}
+		plan = cluster.planSlices(time.Now(), allocator, reports, isLeading)
+		isIdle = len(routing.services)+len(routing.ownSlices) == 0
+		return nil
+	})
+	return plan, isIdle
 }
 
 // writeSlices performs the writes that are not waiting for a retry, and returns the failures by slice.

@@ -41,7 +41,7 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (
 // refreshIfAsleep reads a function from the API server if the cache shows it at zero replicas. A request that
 // changes nothing confirms that a member of an exclusive group is asleep, which a lagging watch cannot tell.
 func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
-	_, o, err := d.lookupFunction(function)
+	_, o, err := d.view.lookupFunction(function)
 	if err != nil {
 		return fmt.Errorf("scale %s: %w", function, err)
 	}
@@ -54,7 +54,7 @@ func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", function, d.classifyScaleError(err, o))
 	}
-	d.cacheAndPublish(current)
+	d.view.cacheAndPublish(current)
 	return nil
 }
 
@@ -84,22 +84,6 @@ func (d *Driver) Wake(
 		})
 }
 
-// lookupFunction returns the cached Deployment or StatefulSet of a function, and the Workload derived from
-// it.
-func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *workloadObject, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cluster == nil {
-		return w, nil, fmt.Errorf("%w: nothing is listed yet", orchestrator.ErrUnreachable)
-	}
-	o = d.cluster.findFunction(function)
-	if o == nil {
-		return w, nil, orchestrator.ErrNotFound
-	}
-	w, _ = d.cluster.buildWorkload(o.workloadRef)
-	return w, o, nil
-}
-
 // setReplicas scales a function to the count that desiredReplicas returns, provided that ifRevision is empty
 // or current. reason goes into the Event.
 func (d *Driver) setReplicas(
@@ -111,7 +95,7 @@ func (d *Driver) setReplicas(
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
-		w, o, err := d.lookupFunction(function)
+		w, o, err := d.view.lookupFunction(function)
 		if err != nil {
 			return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 		}
@@ -126,7 +110,7 @@ func (d *Driver) setReplicas(
 			return o.scaleState(), fmt.Errorf("scale %s: %w",
 				function, &orchestrator.ConflictError{Function: function, Current: o.scaleState()})
 		}
-		if replicas > 0 && replicas < o.replicas && d.mayPatchPods(o.namespace) {
+		if replicas > 0 && replicas < o.replicas && d.view.mayPatchPods(o.namespace) {
 			if err := d.deletionCosts.markVictims(ctx, o, victims); err != nil {
 				return o.scaleState(), fmt.Errorf("scale %s: %w", function, err)
 			}
@@ -135,16 +119,16 @@ func (d *Driver) setReplicas(
 		switch {
 		case err == nil:
 			d.permissions.Clear(resourceName(o.kind)+"/scale", o.namespace)
-			scaled := d.cacheScaleResult(o, replicas, resourceVersion)
+			scaled := d.view.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
-				d.rememberScaledToZero(o)
+				d.view.rememberScaledToZero(o)
 			}
 			d.recordScaleEvent(o, replicas, reason)
 			return scaled.scaleState(), nil
 		case !apierrors.IsConflict(err):
 			err = d.classifyScaleError(err, o)
 			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
-				d.rememberScaledToZero(o) // the request may have been applied
+				d.view.rememberScaledToZero(o) // the request may have been applied
 			}
 			return o.scaleState(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
@@ -153,9 +137,9 @@ func (d *Driver) setReplicas(
 		if err != nil {
 			return o.scaleState(), fmt.Errorf("read %s after a conflict: %w", function, d.classifyScaleError(err, o))
 		}
-		d.cacheAndPublish(current)
+		d.view.cacheAndPublish(current)
 	}
-	_, o, err := d.lookupFunction(function)
+	_, o, err := d.view.lookupFunction(function)
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 	}
@@ -200,39 +184,5 @@ func (d *Driver) fetchObject(ctx context.Context, r workloadRef) (*workloadObjec
 	return objectFromDeployment(&workload), nil
 }
 
-// cacheScaleResult updates the cache after a successful patch of o, and publishes and returns the changed
-// object.
-func (d *Driver) cacheScaleResult(o *workloadObject, replicas int, resourceVersion string) *workloadObject {
-	scaled := *o
-	scaled.replicas = replicas
-	scaled.resourceVersion = resourceVersion
-	scaled.generation = o.generation + 1
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.cluster.putObject(&scaled)
-	d.cluster.attributeChangeToScaler(o.workloadRef, scaled.generation)
-	if d.activeWatch != nil {
-		d.activeWatch.publishWorkloads([]workloadRef{o.workloadRef})
-	}
-	return &scaled
-}
-
-// cacheAndPublish stores and publishes an object that a request returned, without waiting for the watch.
-func (d *Driver) cacheAndPublish(o *workloadObject) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	changed := d.cluster.putObject(o)
-	if d.activeWatch != nil {
-		d.activeWatch.publishWorkloads(changed)
-	}
-}
-
 // resourceName returns the API resource of a kind, such as "deployments".
 func resourceName(kind string) string { return strings.ToLower(kind) + "s" }
-
-// mayPatchPods reports whether the scaler has the permission to set the deletion cost in a namespace.
-func (d *Driver) mayPatchPods(namespace string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.cluster != nil && !d.cluster.isPodPatchForbidden(namespace)
-}

@@ -94,7 +94,7 @@ func (r *serviceRouting) describeClosedServices(o *workloadObject) string {
 // SetHandover implements orchestrator.ServiceRouter.
 func (d *Driver) SetHandover(handover override.Handover) {
 	if old := d.handover.Swap(&handover); old == nil || *old != handover {
-		d.routingChanged.Send()
+		d.view.routingChanged.Send()
 	}
 }
 
@@ -108,12 +108,13 @@ func (d *Driver) RoutedServices() []orchestrator.ServiceStatus {
 
 // ServicesWithSelector implements orchestrator.ServiceRouter.
 func (d *Driver) ServicesWithSelector() (list []orchestrator.ServiceStatus) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cluster == nil {
-		return nil
-	}
-	for _, s := range d.cluster.routing.services {
+	d.view.withLatest(func(cluster *clusterCache) { list = cluster.routing.listWithSelector() })
+	return list
+}
+
+// listWithSelector returns the result of ServicesWithSelector.
+func (r *serviceRouting) listWithSelector() (list []orchestrator.ServiceStatus) {
+	for _, s := range r.services {
 		if s.hasSelector {
 			list = append(list, orchestrator.ServiceStatus{
 				Name:    s.namespace + "/" + s.name,
@@ -143,22 +144,27 @@ func (d *Driver) publishStatuses(plan slicePlan, failures map[objectName]sliceFa
 	for _, failure := range failures {
 		reasons[failure.service] = max(reasons[failure.service], failure.reason) // the same one in every pass
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil || plan.statuses == nil {
+	if plan.statuses == nil {
 		return
 	}
-	r := &d.cluster.routing
-	oldReasons := r.sliceErrors
-	oldStatuses := r.statuses
-	r.sliceErrors = reasons
-	r.statuses = plan.statuses
-	for service := range r.services {
-		if oldReasons[service] != reasons[service] || oldStatuses[service] != plan.statuses[service] {
-			d.activeWatch.publishWorkloads(r.targetsOf(service))
+	var listed *[]orchestrator.ServiceStatus
+	d.view.withCurrent(func(cluster *clusterCache) (changed []workloadRef) {
+		r := &cluster.routing
+		oldReasons := r.sliceErrors
+		oldStatuses := r.statuses
+		r.sliceErrors = reasons
+		r.statuses = plan.statuses
+		for service := range r.services {
+			if oldReasons[service] != reasons[service] || oldStatuses[service] != plan.statuses[service] {
+				changed = append(changed, r.targetsOf(service)...)
+			}
 		}
+		listed = new(r.listStatuses(failures))
+		return changed
+	})
+	if listed != nil {
+		d.routedServices.Store(listed)
 	}
-	d.routedServices.Store(new(r.listStatuses(failures)))
 }
 
 // listStatuses returns the result of RoutedServices.

@@ -152,31 +152,3 @@ func (t *sleepTracker) sweep(cluster *clusterCache) map[*workloadObject]int {
 	}
 	return toRestore
 }
-
-// rememberScaledToZero creates the sleepRecord for o.
-func (d *Driver) rememberScaledToZero(o *workloadObject) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.sleeping.remember(d.cluster, o)
-}
-
-// mergeSleepRecords adds the stored records to those in memory.
-func (d *Driver) mergeSleepRecords(stored sleepRecords) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var current *clusterCache
-	if d.activeWatch != nil {
-		current = d.cluster
-	}
-	d.sleeping.merge(current, stored)
-}
-
-// sweepSleepRecords calls sleepTracker.sweep if the cache is current.
-func (d *Driver) sweepSleepRecords() map[*workloadObject]int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.activeWatch == nil {
-		return nil // no watch is running, so the cache may be out of date
-	}
-	return d.sleeping.sweep(d.cluster)
-}

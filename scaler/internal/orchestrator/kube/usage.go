@@ -16,12 +16,9 @@ var _ orchestrator.Meter = (*Driver)(nil)
 // are the capacity that pods reserve and the informers have already cached them. Sleeping functions are
 // included, and functions without requests are omitted.
 func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cluster == nil {
-		return orchestrator.Usage{}, nil
-	}
-	return d.cluster.usage(), nil
+	var usage orchestrator.Usage
+	d.view.withLatest(func(cluster *clusterCache) { usage = cluster.usage() })
+	return usage, nil
 }
 
 func (cluster *clusterCache) usage() orchestrator.Usage {

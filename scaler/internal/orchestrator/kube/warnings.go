@@ -233,11 +233,9 @@ func (cluster *clusterCache) unscalableWarning(name string) string {
 var _ orchestrator.Diagnoser = (*Driver)(nil)
 
 // ExplainMissingFunction implements orchestrator.Diagnoser.
-func (d *Driver) ExplainMissingFunction(name string) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cluster == nil {
-		return ""
-	}
-	return cmp.Or(d.cluster.unscalableWarning(name), d.cluster.routing.missingTargetWarning(name))
+func (d *Driver) ExplainMissingFunction(name string) (reason string) {
+	d.view.withLatest(func(cluster *clusterCache) {
+		reason = cmp.Or(cluster.unscalableWarning(name), cluster.routing.missingTargetWarning(name))
+	})
+	return reason
 }

@@ -23,36 +23,36 @@ type watchedResource struct {
 	impactIfForbidden string
 	exampleObject     runtime.Object
 	trim              cache.TransformFunc
-	put               func(s *watchSession, object any) []workloadRef
-	remove            func(s *watchSession, namespace, name string) []workloadRef
+	put               func(object any) []workloadRef
+	remove            func(namespace, name string) []workloadRef
 	// onForbidden, if not nil, is called when the resource may not be read in a namespace.
-	onForbidden func(s *watchSession, namespace string)
+	onForbidden func(namespace string)
 }
 
 // watchedResources returns the resources to watch in all namespaces.
-func (d *Driver) watchedResources() (resources []watchedResource) {
-	for _, ns := range d.scope.Watched {
+func (s *watchSession) watchedResources() (resources []watchedResource) {
+	for _, ns := range s.scope.Watched {
 		resources = append(resources,
 			watchedResource{
 				ResourceClient: apiclient.ResourceClient{
-					Client:    d.client.Core,
+					Client:    s.client.Core,
 					Resource:  "pods",
 					Namespace: ns,
 				},
 				isRequired:    true,
 				exampleObject: &corev1.Pod{},
 				trim:          podinfo.Trim,
-				put: func(s *watchSession, o any) []workloadRef {
+				put: func(o any) []workloadRef {
 					pod := o.(*corev1.Pod)
 					return appendMissing(s.updateClaims(objectName{pod.Namespace, pod.Name}, pod), s.sessionCache.putPod(pod))
 				},
-				remove: func(s *watchSession, ns, name string) []workloadRef {
+				remove: func(ns, name string) []workloadRef {
 					return appendMissing(s.updateClaims(objectName{ns, name}, nil), s.sessionCache.removePod(ns, name))
 				},
 			},
 			watchedResource{
 				ResourceClient: apiclient.ResourceClient{
-					Client:    d.client.Apps,
+					Client:    s.client.Apps,
 					Resource:  "deployments",
 					Namespace: ns,
 				},
@@ -60,16 +60,16 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				impactIfForbidden: "functions that are Deployments are not seen",
 				exampleObject:     &appsv1.Deployment{},
 				trim:              trimDeployment,
-				put: func(s *watchSession, o any) []workloadRef {
+				put: func(o any) []workloadRef {
 					return s.sessionCache.putObject(objectFromDeployment(o.(*appsv1.Deployment)))
 				},
-				remove: func(s *watchSession, ns, name string) []workloadRef {
+				remove: func(ns, name string) []workloadRef {
 					return s.sessionCache.removeObject(workloadRef{ns, kindDeployment, name})
 				},
 			},
 			watchedResource{
 				ResourceClient: apiclient.ResourceClient{
-					Client:    d.client.Apps,
+					Client:    s.client.Apps,
 					Resource:  "statefulsets",
 					Namespace: ns,
 				},
@@ -77,16 +77,16 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				impactIfForbidden: "functions that are StatefulSets are not seen",
 				exampleObject:     &appsv1.StatefulSet{},
 				trim:              trimStatefulSet,
-				put: func(s *watchSession, o any) []workloadRef {
+				put: func(o any) []workloadRef {
 					return s.sessionCache.putObject(objectFromStatefulSet(o.(*appsv1.StatefulSet)))
 				},
-				remove: func(s *watchSession, ns, name string) []workloadRef {
+				remove: func(ns, name string) []workloadRef {
 					return s.sessionCache.removeObject(workloadRef{ns, kindStatefulSet, name})
 				},
 			},
 			watchedResource{
 				ResourceClient: apiclient.ResourceClient{
-					Client:    d.client.Autoscaling,
+					Client:    s.client.Autoscaling,
 					Resource:  "horizontalpodautoscalers",
 					Namespace: ns,
 				},
@@ -94,41 +94,41 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				impactIfForbidden: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
 				exampleObject:     &autoscalingv2.HorizontalPodAutoscaler{},
 				trim:              apiclient.TrimMeta,
-				put: func(s *watchSession, o any) []workloadRef {
+				put: func(o any) []workloadRef {
 					h := o.(*autoscalingv2.HorizontalPodAutoscaler)
 					return s.sessionCache.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
 				},
-				remove: func(s *watchSession, ns, name string) []workloadRef { return s.sessionCache.removeAutoscaler(ns, name) },
+				remove: func(ns, name string) []workloadRef { return s.sessionCache.removeAutoscaler(ns, name) },
 			},
 			watchedResource{
 				ResourceClient: apiclient.ResourceClient{
-					Client:    d.client.Core,
+					Client:    s.client.Core,
 					Resource:  "services",
 					Namespace: ns,
 				},
 				impactIfForbidden: "functions are called on the ports that their pods declare, not on those of their Services",
 				exampleObject:     &corev1.Service{},
 				trim:              trimService,
-				put: func(s *watchSession, o any) []workloadRef {
+				put: func(o any) []workloadRef {
 					service := o.(*corev1.Service)
 					routed := s.notifyRouter(s.putRoutedService(service))
 					return appendMissing(routed, s.workloadsSelectedBy(s.sessionCache.putService(service)))
 				},
-				remove: func(s *watchSession, ns, name string) []workloadRef {
+				remove: func(ns, name string) []workloadRef {
 					routed := s.notifyRouter(s.sessionCache.routing.removeService(objectName{ns, name}))
 					return appendMissing(routed, s.workloadsSelectedBy(s.sessionCache.removeService(ns, name)))
 				},
-				onForbidden: func(s *watchSession, ns string) { s.sessionCache.servicesForbidden[ns] = true },
+				onForbidden: func(ns string) { s.sessionCache.servicesForbidden[ns] = true },
 			},
 		)
-		if len(d.servicePorts) > 0 {
-			resources = append(resources, d.sliceResource(ns))
+		if len(s.servicePorts) > 0 {
+			resources = append(resources, s.sliceResource(ns))
 		}
 	}
-	resources = append(resources, d.cronJobResources()...)
-	resources = append(resources, d.namespaceResources()...)
-	if d.scope.Own != "" {
-		resources = append(resources, d.ownPodsResource())
+	resources = append(resources, s.cronJobResources()...)
+	resources = append(resources, s.namespaceResources()...)
+	if s.scope.Own != "" {
+		resources = append(resources, s.ownPodsResource())
 	}
 	return resources
 }
@@ -137,28 +137,28 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 const ownPodsSelector = "app.kubernetes.io/part-of=slimfaas"
 
 // ownPodsResource returns the resource for the pods of SlimFaas itself.
-func (d *Driver) ownPodsResource() watchedResource {
+func (s *watchSession) ownPodsResource() watchedResource {
 	return watchedResource{
 		ResourceClient: apiclient.ResourceClient{
-			Client:    d.client.Core,
+			Client:    s.client.Core,
 			Resource:  "pods",
-			Namespace: d.scope.Own,
+			Namespace: s.scope.Own,
 			Selector:  ownPodsSelector,
 		},
 		impactIfForbidden: "an edge that crashes delays scale-down for longer",
 		exampleObject:     &corev1.Pod{},
 		trim:              trimOwnPod,
-		put: func(s *watchSession, o any) []workloadRef {
+		put: func(o any) []workloadRef {
 			s.sessionCache.putOwnPod(o.(*corev1.Pod))
 			s.sessionCache.routing.putOwnPod(o.(*corev1.Pod))
-			s.routingChanged.Send()
+			s.view.routingChanged.Send()
 			s.updateOwnPodStatus(componentFromPod(o.(*corev1.Pod)))
 			return nil
 		},
-		remove: func(s *watchSession, _, name string) []workloadRef {
+		remove: func(_, name string) []workloadRef {
 			delete(s.sessionCache.ownPodRequests, name)
 			delete(s.sessionCache.routing.edges, name)
-			s.routingChanged.Send()
+			s.view.routingChanged.Send()
 			s.updateOwnPodStatus(orchestrator.Component{Name: name})
 			return nil
 		},
