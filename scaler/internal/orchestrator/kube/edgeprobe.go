@@ -49,7 +49,7 @@ func adminPortOf(pod *corev1.Pod) int {
 
 // probeEdgesWhileSilent keeps serviceRouting.probes current until ctx is done. Silence alone says little, because
 // the bus may be at fault.
-func (d *Driver) probeEdgesWhileSilent(
+func (sr *serviceRouter) probeEdgesWhileSilent(
 	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, reachesQueue func(context.Context) bool,
 ) {
 	ticker := notify.NewTicker(routingPollInterval)
@@ -63,21 +63,21 @@ func (d *Driver) probeEdgesWhileSilent(
 		}
 		reports := readEdgePorts()
 		var edges []edgePod
-		d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+		sr.view.withCurrent(func(cluster *clusterCache) []workloadRef {
 			edges = cluster.routing.edgesToProbe(reports)
 			return nil
 		})
 		probes := edgeHealth{failed: probeEdges(ctx, edges)}
 		probes.isCutOff = len(probes.failed) > 0 && !reachesQueue(ctx)
-		d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+		sr.view.withCurrent(func(cluster *clusterCache) []workloadRef {
 			cluster.routing.probes = probes
 			return nil
 		})
 		hasChanged := !maps.Equal(probes.failed, previous.failed) || probes.isCutOff != previous.isCutOff
 		if hasChanged && len(probes.failed) > 0 && ctx.Err() == nil {
-			d.log.Warn("edges failed their probe", "edges", slices.Sorted(maps.Keys(probes.failed)),
+			sr.log.Warn("edges failed their probe", "edges", slices.Sorted(maps.Keys(probes.failed)),
 				"queue_reachable", !probes.isCutOff)
-			d.view.routingChanged.Send()
+			sr.view.routingChanged.Send()
 		}
 		previous = probes
 	}

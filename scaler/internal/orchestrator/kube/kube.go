@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -23,7 +22,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
-	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -78,11 +76,9 @@ type Driver struct {
 	deletionCosts  *deletionCosts
 	view           *clusterView
 	eventSender    events.Sender
-	sliceClient    *apiclient.Client
+	router         *serviceRouter
 	servicePorts   function.PortRanges
 	log            *slog.Logger
-	handover       atomic.Pointer[override.Handover] // see serviceState
-	routedServices atomic.Pointer[[]orchestrator.ServiceStatus]
 
 	mu           sync.Mutex
 	highestEpoch uint64 // highest fencing token seen in a request of a leading scaler
@@ -153,9 +149,17 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.sliceClient, err = apiclient.New(config, ScaleQPS, ScaleBurst, apiclient.ShortRequestTimeout)
+	sliceClient, err := apiclient.New(config, ScaleQPS, ScaleBurst, apiclient.ShortRequestTimeout)
 	if err != nil {
 		return nil, err
+	}
+	d.router = &serviceRouter{
+		ownNamespace: ownNamespace,
+		servicePorts: options.ServicePorts,
+		client:       sliceClient,
+		permissions:  d.permissions,
+		view:         d.view,
+		log:          log,
 	}
 	d.leaseAPIClient, err = apiclient.New(config, leaseQPS, leaseBurst, lease.RequestTimeout)
 	if err != nil {

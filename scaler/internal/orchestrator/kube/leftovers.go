@@ -65,8 +65,10 @@ func (r *serviceRouting) bypassReason(o *workloadObject) string {
 // deleteLeftovers deletes a Service's Endpoints, which would be mirrored again, and then the given slices. The Service
 // is read after the objects, and each deletion is conditional on the version that was read. What Kubernetes writes for
 // a restored selector is therefore never deleted.
-func (d *Driver) deleteLeftovers(ctx context.Context, name objectName, leftovers []*discoveryv1.EndpointSlice) error {
-	api := d.sliceClient
+func (sr *serviceRouter) deleteLeftovers(
+	ctx context.Context, name objectName, leftovers []*discoveryv1.EndpointSlice,
+) error {
+	api := sr.client
 	var endpoints corev1.Endpoints // deprecated, but Kubernetes still creates them
 	err := apiclient.Get(ctx, api.Core, name.namespace, resourceEndpoints, name.name, &endpoints)
 	if err != nil && !apierrors.IsNotFound(err) {

@@ -116,6 +116,6 @@ func (d *Driver) restoreWorkloads(
 
 // setLeading tells the parts whether this scaler is the elected leader.
 func (d *Driver) setLeading(leading bool) {
-	d.handover.Store(nil)
+	d.router.setLeading(leading)
 	d.view.setLeading(leading)
 }

@@ -152,7 +152,7 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
 	d.view.cacheAndPublish(testDeployment("web", 1, 1, invalid))
 	expectEvents("as a standby", "")
-	d.setLeading(true)
+	d.view.setLeading(true)
 	expectEvents("as the new leader", reasonInvalidAnnotations)
 	d.view.cacheAndPublish(testDeployment("web", 2, 1, invalid))
 	expectEvents("with the same annotations", "")

@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"strings"
 	"sync"
@@ -14,7 +15,9 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
 const (
@@ -29,39 +32,6 @@ const (
 	maxConcurrentSliceWrites = 16
 )
 
-var _ orchestrator.ServiceRouter = (*Driver)(nil)
-
-// sliceResource returns how EndpointSlices are watched in a namespace. They are read wherever functions are
-// watched, so that a slice keeps its port reserved even where the scaler may no longer delete it.
-func (s *watchSession) sliceResource(namespace string) watchedResource {
-	return watchedResource{
-		ResourceClient: apiclient.ResourceClient{
-			Client:    s.client.Discovery,
-			Resource:  resourceSlices,
-			Namespace: namespace,
-		},
-		group:             discoveryv1.GroupName,
-		impactIfForbidden: "Services are not routed through the edges",
-		exampleObject:     &discoveryv1.EndpointSlice{},
-		trim:              trimSlice,
-		put: func(o any) []workloadRef {
-			return s.notifyRouter(s.sessionCache.routing.putSlice(o.(*discoveryv1.EndpointSlice)))
-		},
-		remove: func(ns, name string) []workloadRef {
-			return s.notifyRouter(s.sessionCache.routing.removeSlice(objectName{ns, name}))
-		},
-		onForbidden: func(ns string) { s.sessionCache.routing.slicesForbidden[ns] = true },
-	}
-}
-
-// notifyRouter wakes RouteServices if a change affects any workload, and returns changed.
-func (s *watchSession) notifyRouter(changed []workloadRef) []workloadRef {
-	if len(changed) > 0 {
-		s.view.routingChanged.Send()
-	}
-	return changed
-}
-
 // sliceFailure is the last failed write of a slice.
 type sliceFailure struct {
 	service objectName
@@ -71,32 +41,64 @@ type sliceFailure struct {
 	deniedResource string
 }
 
-// RouteServices implements orchestrator.ServiceRouter. It writes the EndpointSlices of the Services that name a
-// function (ADR 62). Every write is conditional on the version that it was planned from, so scalers cannot undo each
-// other's newer writes.
-func (d *Driver) RouteServices(
+// serviceRouter routes Services through the edges. It is safe for concurrent use.
+type serviceRouter struct {
+	ownNamespace string
+	servicePorts function.PortRanges
+	client       *apiclient.Client
+	permissions  *apiclient.Permissions
+	view         *clusterView
+	log          *slog.Logger
+
+	mu        sync.Mutex
+	isLeading bool
+	handover  *override.Handover           // see serviceState
+	routed    []orchestrator.ServiceStatus // the result of the last pass
+}
+
+// setLeading records whether this scaler is the elected leader, and forgets the handover of an earlier term.
+func (sr *serviceRouter) setLeading(leading bool) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.isLeading = leading
+	sr.handover = nil
+}
+
+// leadership reports whether this scaler leads, and if so returns the handover that it was given, or nil.
+func (sr *serviceRouter) leadership() (isLeading bool, handover *override.Handover) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	if !sr.isLeading {
+		return false, nil
+	}
+	return true, sr.handover
+}
+
+// run writes the EndpointSlices of the Services that name a function (ADR 62), until ctx is done. Every write is
+// conditional on the version that it was planned from, so scalers cannot undo each other's newer writes.
+func (sr *serviceRouter) run(
 	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, edgePortsChanged <-chan struct{},
 	reachesQueue func(context.Context) bool,
 ) {
-	if len(d.servicePorts) == 0 {
+	if len(sr.servicePorts) == 0 {
 		return
 	}
 	var probing sync.WaitGroup
 	defer probing.Wait()
-	probing.Go(func() { d.probeEdgesWhileSilent(ctx, readEdgePorts, reachesQueue) })
+	probing.Go(func() { sr.probeEdgesWhileSilent(ctx, readEdgePorts, reachesQueue) })
 	var allocator portAllocator
 	var failures map[objectName]sliceFailure
 	for notify.Sleep(ctx, minRoutingInterval) {
-		plan, isIdle := d.planRouting(&allocator, readEdgePorts())
-		failures = d.writeSlices(ctx, plan.writes, failures)
-		d.publishStatuses(plan, failures)
+		plan, isIdle := sr.planRouting(&allocator, readEdgePorts())
+		failures = sr.writeSlices(ctx, plan.writes, failures)
+		sr.publishStatuses(plan, failures)
 		var poll <-chan time.Time
 		if !isIdle {
 			poll = time.After(routingPollInterval)
 		}
 		select {
 		case <-ctx.Done():
-		case <-d.view.routingChanged:
+		case <-sr.view.routingChanged:
 		case <-edgePortsChanged:
 		case <-poll:
 		}
@@ -104,15 +106,13 @@ func (d *Driver) RouteServices(
 }
 
 // planRouting plans the next writes, or none while the cache is stale. isIdle means that no Service is routed.
-func (d *Driver) planRouting(
+func (sr *serviceRouter) planRouting(
 	allocator *portAllocator, reports map[string]orchestrator.EdgePorts,
 ) (plan slicePlan, isIdle bool) {
-	d.view.withCurrent(func(cluster *clusterCache) []workloadRef {
-		routing, isLeading := &cluster.routing, d.view.problems.lastCheck != nil
-		routing.handover = nil
-		if isLeading {
-			routing.handover = d.handover.Load()
-		}
+	sr.view.withCurrent(func(cluster *clusterCache) []workloadRef {
+		routing := &cluster.routing
+		isLeading, handover := sr.leadership()
+		routing.handover = handover
 		plan = cluster.planSlices(time.Now(), allocator, reports, isLeading)
 		isIdle = len(routing.services)+len(routing.ownSlices) == 0
 		return nil
@@ -121,7 +121,7 @@ func (d *Driver) planRouting(
 }
 
 // writeSlices performs the writes that are not waiting for a retry, and returns the failures by slice.
-func (d *Driver) writeSlices(
+func (sr *serviceRouter) writeSlices(
 	ctx context.Context, writes []sliceWrite, previous map[objectName]sliceFailure,
 ) map[objectName]sliceFailure {
 	errs := make([]error, len(writes))
@@ -135,7 +135,7 @@ func (d *Driver) writeSlices(
 		}
 		slots <- struct{}{}
 		wg.Go(func() {
-			errs[i] = d.writeSlice(ctx, write)
+			errs[i] = sr.writeSlice(ctx, write)
 			<-slots
 		})
 	}
@@ -147,22 +147,22 @@ func (d *Driver) writeSlices(
 			continue
 		}
 		name := writes[i].name
-		failure := d.describeFailure(writes[i], err)
+		failure := sr.describeFailure(writes[i], err)
 		if failure.reason != previous[name].reason {
-			d.log.Warn("EndpointSlice not written", "namespace", name.namespace, "name", name.name, "err", err)
+			sr.log.Warn("EndpointSlice not written", "namespace", name.namespace, "name", name.name, "err", err)
 		}
 		failures[name] = failure
 	}
-	d.clearResolvedDenials(previous, failures)
+	sr.clearResolvedDenials(previous, failures)
 	return failures
 }
 
-func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
-	api := d.sliceClient.Discovery
+func (sr *serviceRouter) writeSlice(ctx context.Context, w sliceWrite) error {
+	api := sr.client.Discovery
 	var request *rest.Request
 	switch {
 	case w.leftovers != nil:
-		return d.deleteLeftovers(ctx, w.service, w.leftovers)
+		return sr.deleteLeftovers(ctx, w.service, w.leftovers)
 	case w.current == nil:
 		request = api.Post().Body(w.desired)
 	case w.desired == nil:
@@ -179,7 +179,7 @@ func (d *Driver) writeSlice(ctx context.Context, w sliceWrite) error {
 }
 
 // describeFailure returns the reason and remedy for users, and when to try again.
-func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
+func (sr *serviceRouter) describeFailure(w sliceWrite, err error) sliceFailure {
 	failure := sliceFailure{service: w.service, reason: "updating its endpoints failed: " + err.Error()}
 	if apiclient.IsForbidden(err) || apierrors.IsInvalid(err) {
 		failure.retryAt = time.Now().Add(refusedWriteDelay)
@@ -187,16 +187,16 @@ func (d *Driver) describeFailure(w sliceWrite, err error) sliceFailure {
 	switch namespace := w.name.namespace; {
 	case isDeniedByRBAC(err, resourceSlices):
 		failure.deniedResource = resourceSlices
-		d.permissions.ReportMissing(resourceSlices, discoveryv1.GroupName, namespace, "create, update, delete",
+		sr.permissions.ReportMissing(resourceSlices, discoveryv1.GroupName, namespace, "create, update, delete",
 			"Services in this namespace are not routed through the edges")
 		failure.reason = fmt.Sprintf("the scaler has no permission to write EndpointSlices in namespace %[1]s; "+
 			"with Helm, add %[1]s to routedServices.namespaces or bind the ClusterRole slimfaas-services.%[2]s there; "+
 			"with kustomize, run `kubectl create rolebinding "+
 			"slimfaas-services -n %[1]s --clusterrole=slimfaas-services --serviceaccount=%[2]s:slimfaas-scaler`",
-			namespace, d.scope.Own)
+			namespace, sr.ownNamespace)
 	case isDeniedByRBAC(err, resourceEndpoints):
 		failure.deniedResource = resourceEndpoints
-		d.permissions.ReportMissing(resourceEndpoints, "", namespace, "get, delete",
+		sr.permissions.ReportMissing(resourceEndpoints, "", namespace, "get, delete",
 			"functions stay awake after their Service has lost its selector")
 		failure.reason = "the scaler has no permission to delete its old Endpoints, so its function stays awake; " +
 			"apply the role slimfaas-services of this release"
@@ -212,7 +212,7 @@ func isDeniedByRBAC(err error, resource string) bool {
 
 // clearResolvedDenials forgets the missing permissions that have been granted or are no longer needed, as in a
 // namespace that was deleted.
-func (d *Driver) clearResolvedDenials(previous, current map[objectName]sliceFailure) {
+func (sr *serviceRouter) clearResolvedDenials(previous, current map[objectName]sliceFailure) {
 	type denial struct{ resource, namespace string }
 	isStillDenied := map[denial]bool{}
 	for name, failure := range current {
@@ -220,7 +220,7 @@ func (d *Driver) clearResolvedDenials(previous, current map[objectName]sliceFail
 	}
 	for name, failure := range previous {
 		if !isStillDenied[denial{failure.deniedResource, name.namespace}] {
-			d.permissions.Clear(failure.deniedResource, name.namespace)
+			sr.permissions.Clear(failure.deniedResource, name.namespace)
 		}
 	}
 }

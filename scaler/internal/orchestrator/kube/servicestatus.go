@@ -91,25 +91,21 @@ func (r *serviceRouting) describeClosedServices(o *workloadObject) string {
 	return strings.Join(messages, " ")
 }
 
-// SetHandover implements orchestrator.ServiceRouter.
-func (d *Driver) SetHandover(handover override.Handover) {
-	if old := d.handover.Swap(&handover); old == nil || *old != handover {
-		d.view.routingChanged.Send()
+// setHandover stores the handover, and starts a pass if it has changed.
+func (sr *serviceRouter) setHandover(handover override.Handover) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	if sr.handover == nil || *sr.handover != handover {
+		sr.view.routingChanged.Send()
 	}
+	sr.handover = &handover
 }
 
-// RoutedServices implements orchestrator.ServiceRouter.
-func (d *Driver) RoutedServices() []orchestrator.ServiceStatus {
-	if services := d.routedServices.Load(); services != nil {
-		return *services
-	}
-	return nil
-}
-
-// ServicesWithSelector implements orchestrator.ServiceRouter.
-func (d *Driver) ServicesWithSelector() (list []orchestrator.ServiceStatus) {
-	d.view.withLatest(func(cluster *clusterCache) { list = cluster.routing.listWithSelector() })
-	return list
+// routedServices returns the Services' statuses as of the last pass.
+func (sr *serviceRouter) routedServices() []orchestrator.ServiceStatus {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	return sr.routed
 }
 
 // listWithSelector returns the result of ServicesWithSelector.
@@ -138,7 +134,7 @@ func (r *serviceRouting) selectorReason(o *workloadObject) string {
 }
 
 // publishStatuses stores the result of a pass over the slices, and republishes the workloads for which it changed.
-func (d *Driver) publishStatuses(plan slicePlan, failures map[objectName]sliceFailure) {
+func (sr *serviceRouter) publishStatuses(plan slicePlan, failures map[objectName]sliceFailure) {
 	reasons := map[objectName]string{}
 	maps.Copy(reasons, plan.shortages)
 	for _, failure := range failures {
@@ -147,8 +143,9 @@ func (d *Driver) publishStatuses(plan slicePlan, failures map[objectName]sliceFa
 	if plan.statuses == nil {
 		return
 	}
-	var listed *[]orchestrator.ServiceStatus
-	d.view.withCurrent(func(cluster *clusterCache) (changed []workloadRef) {
+	var listed []orchestrator.ServiceStatus
+	isCurrent := false
+	sr.view.withCurrent(func(cluster *clusterCache) (changed []workloadRef) {
 		r := &cluster.routing
 		oldReasons := r.sliceErrors
 		oldStatuses := r.statuses
@@ -159,11 +156,14 @@ func (d *Driver) publishStatuses(plan slicePlan, failures map[objectName]sliceFa
 				changed = append(changed, r.targetsOf(service)...)
 			}
 		}
-		listed = new(r.listStatuses(failures))
+		listed = r.listStatuses(failures)
+		isCurrent = true
 		return changed
 	})
-	if listed != nil {
-		d.routedServices.Store(listed)
+	if isCurrent {
+		sr.mu.Lock()
+		sr.routed = listed
+		sr.mu.Unlock()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/cache"
 
@@ -163,4 +164,35 @@ func (s *watchSession) ownPodsResource() watchedResource {
 			return nil
 		},
 	}
+}
+
+// sliceResource returns how EndpointSlices are watched in a namespace. They are read wherever functions are
+// watched, so that a slice keeps its port reserved even where the scaler may no longer delete it.
+func (s *watchSession) sliceResource(namespace string) watchedResource {
+	return watchedResource{
+		ResourceClient: apiclient.ResourceClient{
+			Client:    s.client.Discovery,
+			Resource:  resourceSlices,
+			Namespace: namespace,
+		},
+		group:             discoveryv1.GroupName,
+		impactIfForbidden: "Services are not routed through the edges",
+		exampleObject:     &discoveryv1.EndpointSlice{},
+		trim:              trimSlice,
+		put: func(o any) []workloadRef {
+			return s.notifyRouter(s.sessionCache.routing.putSlice(o.(*discoveryv1.EndpointSlice)))
+		},
+		remove: func(ns, name string) []workloadRef {
+			return s.notifyRouter(s.sessionCache.routing.removeSlice(objectName{ns, name}))
+		},
+		onForbidden: func(ns string) { s.sessionCache.routing.slicesForbidden[ns] = true },
+	}
+}
+
+// notifyRouter wakes RouteServices if a change affects any workload, and returns changed.
+func (s *watchSession) notifyRouter(changed []workloadRef) []workloadRef {
+	if len(changed) > 0 {
+		s.view.routingChanged.Send()
+	}
+	return changed
 }
