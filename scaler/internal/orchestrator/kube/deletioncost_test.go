@@ -52,8 +52,8 @@ func TestScaleDownWaitsUntilTheDrainedPodIsMarked(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.client = apiClient
-		d.deletionCosts = newDeletionCosts(apiClient, d.log)
+		d.scaler.client = apiClient
+		d.scaler.deletionCosts = newDeletionCosts(apiClient, d.log)
 		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 2", ""))
 		_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{
 			Function: "web",

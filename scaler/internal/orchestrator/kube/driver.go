@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
@@ -27,4 +28,19 @@ func (d *Driver) RoutedServices() []orchestrator.ServiceStatus { return d.router
 func (d *Driver) ServicesWithSelector() (list []orchestrator.ServiceStatus) {
 	d.view.withLatest(func(cluster *clusterCache) { list = cluster.routing.listWithSelector() })
 	return list
+}
+
+// Scale implements orchestrator.Orchestrator.
+func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
+	if d.fence.recordAndReportStale(request.Epoch) {
+		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
+	}
+	return d.scaler.scale(ctx, request)
+}
+
+// Wake implements orchestrator.Orchestrator.
+func (d *Driver) Wake(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
+) (orchestrator.ScaleResult, error) {
+	return d.scaler.wake(ctx, function, ifRevision, replicasAtStart)
 }

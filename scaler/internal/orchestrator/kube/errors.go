@@ -11,14 +11,14 @@ import (
 )
 
 // classifyScaleError wraps an API server error in the matching error of package orchestrator.
-func (d *Driver) classifyScaleError(err error, o *workloadObject) error {
+func (s *workloadScaler) classifyScaleError(err error, o *workloadObject) error {
 	switch {
 	case errors.Is(err, orchestrator.ErrRefused), errors.Is(err, orchestrator.ErrReplicaStopping):
 		return err
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
 	case apiclient.IsForbidden(err):
-		d.permissions.ReportMissing(resourceName(o.kind)+"/scale", "apps", o.namespace, "get, patch",
+		s.permissions.ReportMissing(resourceName(o.kind)+"/scale", "apps", o.namespace, "get, patch",
 			"functions of this kind are neither woken nor put to sleep")
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err), apierrors.IsTooManyRequests(err),

@@ -32,16 +32,16 @@ func (o *workloadObject) reference() corev1.ObjectReference {
 
 // recordScaleEvent records that the scaler has put a workload to sleep or woken it. Kubernetes' own
 // controllers record the other changes of the replica count.
-func (d *Driver) recordScaleEvent(beforeScale *workloadObject, replicas int, reason string) {
+func (s *workloadScaler) recordScaleEvent(beforeScale *workloadObject, replicas int, reason string) {
 	if reason != "" {
 		reason = ": " + reason
 	}
 	switch {
 	case replicas == 0:
-		d.events.Record(beforeScale.reference(), corev1.EventTypeNormal, reasonSleep,
+		s.events.Record(beforeScale.reference(), corev1.EventTypeNormal, reasonSleep,
 			fmt.Sprintf("Scaled from %d to 0%s", beforeScale.replicas, reason))
 	case beforeScale.replicas == 0:
-		d.events.Record(beforeScale.reference(), corev1.EventTypeNormal, reasonWake,
+		s.events.Record(beforeScale.reference(), corev1.EventTypeNormal, reasonWake,
 			fmt.Sprintf("Scaled from 0 to %d%s", replicas, reason))
 	}
 }

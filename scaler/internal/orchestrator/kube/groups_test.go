@@ -33,7 +33,7 @@ func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := offlineDriver()
-	d.client = apiClient
+	d.scaler.client = apiClient
 	d.view.cacheAndPublish(cached)
 	_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "llm", IfRevision: cached.revision()})
 	var conflict *orchestrator.ConflictError

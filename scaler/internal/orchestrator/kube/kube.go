@@ -80,8 +80,8 @@ type Driver struct {
 	servicePorts   function.PortRanges
 	log            *slog.Logger
 
-	mu           sync.Mutex
-	highestEpoch uint64 // highest fencing token seen in a request of a leading scaler
+	fence  epochFence
+	scaler *workloadScaler
 
 	events *events.Recorder
 }
@@ -130,6 +130,13 @@ func New(options Options) (*Driver, error) {
 	}
 	d.deletionCosts = newDeletionCosts(d.client, log)
 	d.view = newClusterView(d.sleeping, d.events)
+	d.scaler = &workloadScaler{
+		client:        d.client,
+		permissions:   d.permissions,
+		view:          d.view,
+		deletionCosts: d.deletionCosts,
+		events:        d.events,
+	}
 	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
 	if err != nil {
 		return nil, err

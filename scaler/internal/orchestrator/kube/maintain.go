@@ -93,7 +93,7 @@ func (d *Driver) restoreWorkloads(
 			continue
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
-		resourceVersion, patchErr := d.patchScale(requestCtx, o, replicas)
+		resourceVersion, patchErr := d.scaler.patchScale(requestCtx, o, replicas)
 		cancel()
 		if apierrors.IsConflict(patchErr) {
 			continue // the watch is about to show the newer object, which starts another pass

@@ -69,12 +69,12 @@ func isMountedReadOnly(pod *corev1.PodSpec, volume string) bool {
 
 // confirmOldPodsExited fails with orchestrator.ErrReplicaStopping if o must stay at zero for one of its pods. It asks
 // the API server, because the watch of pods may lag behind that of Deployments.
-func (d *Driver) confirmOldPodsExited(ctx context.Context, o *workloadObject) error {
+func (s *workloadScaler) confirmOldPodsExited(ctx context.Context, o *workloadObject) error {
 	if o.oldPodSelector == nil || o.replicas > 0 {
 		return nil
 	}
 	client := apiclient.ResourceClient{
-		Client:    d.client.Core,
+		Client:    s.client.Core,
 		Resource:  "pods",
 		Namespace: o.namespace,
 		Selector:  metav1.FormatLabelSelector(o.oldPodSelector),

@@ -117,7 +117,7 @@ func TestWakeWaitsForPodThatTheWatchHasNotShown(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.client = apiClient
+		d.scaler.client = apiClient
 		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 0, strategy: {type: Recreate}", ""))
 		_, wakeErr := d.Wake(t.Context(), "web", "", 1)
 		_, scaleErr := d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "web", Replicas: 2})

@@ -31,6 +31,11 @@ func offlineDriver() *Driver {
 	d.view = newClusterView(d.sleeping, d.events)
 	d.view.cluster = newClusterCache("ns")
 	d.view.feed = newFeed(&scaleRecorder{scales: map[string]orchestrator.ScaleResult{}})
+	d.scaler = &workloadScaler{
+		permissions: d.permissions,
+		view:        d.view,
+		events:      d.events,
+	}
 	return d
 }
 

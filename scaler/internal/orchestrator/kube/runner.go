@@ -21,7 +21,7 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 
 // StartRun implements orchestrator.Runner.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
-	if d.recordEpochAndReportStale(request.Epoch) {
+	if d.fence.recordAndReportStale(request.Epoch) {
 		return fmt.Errorf("start run %s: %w", request.Name, orchestrator.ErrStaleEpoch)
 	}
 	return d.jobs.StartRun(ctx, request)
@@ -29,7 +29,7 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 
 // DeleteRun implements orchestrator.Runner. epoch is the fencing token of the leading scaler.
 func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error {
-	if d.recordEpochAndReportStale(epoch) {
+	if d.fence.recordAndReportStale(epoch) {
 		return fmt.Errorf("drop run %s: %w", name, orchestrator.ErrStaleEpoch)
 	}
 	return d.jobs.DeleteRun(ctx, name)

@@ -13,25 +13,34 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 )
 
 // maxScaleAttempts limits how often a scale request is sent when it conflicts with updates of the object's
 // status.
 const maxScaleAttempts = 5
 
-// Scale implements orchestrator.Orchestrator. Kubernetes chooses which pods to delete, and the watch reports
+// workloadScaler changes the replica counts of workloads. It has no state of its own, and needs no lock.
+type workloadScaler struct {
+	client        *apiclient.Client
+	permissions   *apiclient.Permissions
+	view          *clusterView
+	deletionCosts *deletionCosts
+	events        *events.Recorder
+}
+
+// scale sets a function's replica count. Kubernetes chooses which pods to delete, and the watch reports
 // the result. For a Deployment, request.Victims, the pods that the scaler would prefer to lose, are passed as
 // a hint if the scaler may patch pods. A StatefulSet always loses its highest ordinals.
-func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
-	if d.recordEpochAndReportStale(request.Epoch) {
-		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
-	}
+func (s *workloadScaler) scale(
+	ctx context.Context, request orchestrator.ScaleRequest,
+) (orchestrator.ScaleResult, error) {
 	if request.Replicas == 0 {
-		if err := d.refreshIfAsleep(ctx, request.Function); err != nil {
+		if err := s.refreshIfAsleep(ctx, request.Function); err != nil {
 			return orchestrator.ScaleResult{}, err
 		}
 	}
-	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
+	return s.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
 		orchestrator.Workload, *workloadObject,
 	) int {
 		return request.Replicas
@@ -40,8 +49,8 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (
 
 // refreshIfAsleep reads a function from the API server if the cache shows it at zero replicas. A request that
 // changes nothing confirms that a member of an exclusive group is asleep, which a lagging watch cannot tell.
-func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
-	_, o, err := d.view.lookupFunction(function)
+func (s *workloadScaler) refreshIfAsleep(ctx context.Context, function string) error {
+	_, o, err := s.view.lookupFunction(function)
 	if err != nil {
 		return fmt.Errorf("scale %s: %w", function, err)
 	}
@@ -50,30 +59,20 @@ func (d *Driver) refreshIfAsleep(ctx context.Context, function string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
-	current, err := d.fetchObject(ctx, o.workloadRef)
+	current, err := s.fetchObject(ctx, o.workloadRef)
 	if err != nil {
-		return fmt.Errorf("read %s: %w", function, d.classifyScaleError(err, o))
+		return fmt.Errorf("read %s: %w", function, s.classifyScaleError(err, o))
 	}
-	d.view.cacheAndPublish(current)
+	s.view.cacheAndPublish(current)
 	return nil
 }
 
-// recordEpochAndReportStale records epoch, the fencing token of the requesting leader, and reports whether it
-// is stale, that is, whether a higher one was seen before.
-func (d *Driver) recordEpochAndReportStale(epoch uint64) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	stale := epoch < d.highestEpoch
-	d.highestEpoch = max(d.highestEpoch, epoch)
-	return stale
-}
-
-// Wake implements orchestrator.Orchestrator. A function with an autoscaler starts with at least the
+// wake starts a function that is asleep. A function with an autoscaler starts with at least the
 // autoscaler's minimum, to which it would otherwise be raised about twelve seconds later.
-func (d *Driver) Wake(
+func (s *workloadScaler) wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
 ) (orchestrator.ScaleResult, error) {
-	return d.setReplicas(ctx, function, ifRevision, nil,
+	return s.setReplicas(ctx, function, ifRevision, nil,
 		"it was called, or is needed by a schedule, a dependent or ReplicasMin", func(
 			w orchestrator.Workload, o *workloadObject,
 		) int {
@@ -86,7 +85,7 @@ func (d *Driver) Wake(
 
 // setReplicas scales a function to the count that desiredReplicas returns, provided that ifRevision is empty
 // or current. reason goes into the Event.
-func (d *Driver) setReplicas(
+func (s *workloadScaler) setReplicas(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string,
 	desiredReplicas func(
 		orchestrator.Workload, *workloadObject,
@@ -95,7 +94,7 @@ func (d *Driver) setReplicas(
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
-		w, o, err := d.view.lookupFunction(function)
+		w, o, err := s.view.lookupFunction(function)
 		if err != nil {
 			return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 		}
@@ -110,36 +109,36 @@ func (d *Driver) setReplicas(
 			return o.scaleState(), fmt.Errorf("scale %s: %w",
 				function, &orchestrator.ConflictError{Function: function, Current: o.scaleState()})
 		}
-		if replicas > 0 && replicas < o.replicas && d.view.mayPatchPods(o.namespace) {
-			if err := d.deletionCosts.markVictims(ctx, o, victims); err != nil {
+		if replicas > 0 && replicas < o.replicas && s.view.mayPatchPods(o.namespace) {
+			if err := s.deletionCosts.markVictims(ctx, o, victims); err != nil {
 				return o.scaleState(), fmt.Errorf("scale %s: %w", function, err)
 			}
 		}
-		resourceVersion, err := d.patchScale(ctx, o, replicas)
+		resourceVersion, err := s.patchScale(ctx, o, replicas)
 		switch {
 		case err == nil:
-			d.permissions.Clear(resourceName(o.kind)+"/scale", o.namespace)
-			scaled := d.view.cacheScaleResult(o, replicas, resourceVersion)
+			s.permissions.Clear(resourceName(o.kind)+"/scale", o.namespace)
+			scaled := s.view.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
-				d.view.rememberScaledToZero(o)
+				s.view.rememberScaledToZero(o)
 			}
-			d.recordScaleEvent(o, replicas, reason)
+			s.recordScaleEvent(o, replicas, reason)
 			return scaled.scaleState(), nil
 		case !apierrors.IsConflict(err):
-			err = d.classifyScaleError(err, o)
+			err = s.classifyScaleError(err, o)
 			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
-				d.view.rememberScaledToZero(o) // the request may have been applied
+				s.view.rememberScaledToZero(o) // the request may have been applied
 			}
 			return o.scaleState(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
 		// The object's status or spec changed. Read it from the API server and decide again.
-		current, err := d.fetchObject(ctx, o.workloadRef)
+		current, err := s.fetchObject(ctx, o.workloadRef)
 		if err != nil {
-			return o.scaleState(), fmt.Errorf("read %s after a conflict: %w", function, d.classifyScaleError(err, o))
+			return o.scaleState(), fmt.Errorf("read %s after a conflict: %w", function, s.classifyScaleError(err, o))
 		}
-		d.view.cacheAndPublish(current)
+		s.view.cacheAndPublish(current)
 	}
-	_, o, err := d.view.lookupFunction(function)
+	_, o, err := s.view.lookupFunction(function)
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 	}
@@ -153,32 +152,34 @@ func (d *Driver) setReplicas(
 // Every change of replicas goes through patchScale, so this is where a scale-down is refused if it would make
 // Kubernetes delete a StatefulSet's volumes, and a wake while an old pod may still use its volumes. The
 // resourceVersion precondition ensures that the workload has not changed since these checks.
-func (d *Driver) patchScale(ctx context.Context, o *workloadObject, replicas int) (resourceVersion string, err error) {
+func (s *workloadScaler) patchScale(
+	ctx context.Context, o *workloadObject, replicas int,
+) (resourceVersion string, err error) {
 	if reason := o.noScaleDownReason(); reason != "" && replicas < o.replicas {
 		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, reason)
 	}
-	if err := d.confirmOldPodsExited(ctx, o); err != nil {
+	if err := s.confirmOldPodsExited(ctx, o); err != nil {
 		return "", err
 	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
 	var scale autoscalingv1.Scale
-	err = d.client.Apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
+	err = s.client.Apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
 		o.name).SubResource("scale").
 		Param("fieldManager", apiclient.UserAgent).Body(body).Do(ctx).Into(&scale)
 	return scale.ResourceVersion, err
 }
 
 // fetchObject reads a workload from the API server, bypassing the cache.
-func (d *Driver) fetchObject(ctx context.Context, r workloadRef) (*workloadObject, error) {
+func (s *workloadScaler) fetchObject(ctx context.Context, r workloadRef) (*workloadObject, error) {
 	if r.kind == kindStatefulSet {
 		var sts appsv1.StatefulSet
-		if err := apiclient.Get(ctx, d.client.Apps, r.namespace, resourceName(r.kind), r.name, &sts); err != nil {
+		if err := apiclient.Get(ctx, s.client.Apps, r.namespace, resourceName(r.kind), r.name, &sts); err != nil {
 			return nil, err
 		}
 		return objectFromStatefulSet(&sts), nil
 	}
 	var workload appsv1.Deployment
-	if err := apiclient.Get(ctx, d.client.Apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
+	if err := apiclient.Get(ctx, s.client.Apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
 		return nil, err
 	}
 	return objectFromDeployment(&workload), nil
