@@ -51,9 +51,7 @@ func TestScaleDownWaitsUntilTheDrainedPodIsMarked(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d := offlineDriver()
-		d.scaler.client = apiClient
-		d.scaler.deletionCosts = newDeletionCosts(apiClient, d.log)
+		d := driverWithClient(apiClient)
 		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 2", ""))
 		_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{
 			Function: "web",

@@ -44,3 +44,18 @@ func (d *Driver) Wake(
 ) (orchestrator.ScaleResult, error) {
 	return d.scaler.wake(ctx, function, ifRevision, replicasAtStart)
 }
+
+var _ orchestrator.Maintainer = (*Driver)(nil)
+
+// Maintain implements orchestrator.Maintainer. This scaler counts as the leader while it runs.
+func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespace string) bool) {
+	d.setLeading(true)
+	defer d.setLeading(false)
+	d.maintainer.run(ctx, mustStayAtZero)
+}
+
+// setLeading tells the parts whether this scaler is the elected leader.
+func (d *Driver) setLeading(leading bool) {
+	d.router.setLeading(leading)
+	d.view.setLeading(leading)
+}

@@ -32,8 +32,7 @@ func TestSleepIsNotConfirmedFromALaggingCache(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := offlineDriver()
-	d.scaler.client = apiClient
+	d := driverWithClient(apiClient)
 	d.view.cacheAndPublish(cached)
 	_, err = d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "llm", IfRevision: cached.revision()})
 	var conflict *orchestrator.ConflictError

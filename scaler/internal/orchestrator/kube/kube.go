@@ -62,28 +62,26 @@ type Options struct {
 	Log         *slog.Logger // nil discards logs
 }
 
-// Driver implements orchestrator.Orchestrator.
+// Driver implements orchestrator.Orchestrator and the optional interfaces in driver.go. It only connects its parts.
 type Driver struct {
 	scope          apiclient.Scope
-	informers      *apiclient.Informers
-	permissions    *apiclient.Permissions
+	servicePorts   function.PortRanges
 	client         *apiclient.Client // for watches and scaling
 	leaseAPIClient *apiclient.Client // for the Lease and Secrets
-	jobs           *jobs.Runner
-	podLogs        podlog.Reader
-	sleeping       *sleepTracker
-	sleepStore     sleepStore
-	deletionCosts  *deletionCosts
-	view           *clusterView
-	eventSender    events.Sender
-	router         *serviceRouter
-	servicePorts   function.PortRanges
 	log            *slog.Logger
 
-	fence  epochFence
-	scaler *workloadScaler
-
-	events *events.Recorder
+	informers     *apiclient.Informers
+	permissions   *apiclient.Permissions
+	events        *events.Recorder
+	eventSender   events.Sender
+	podLogs       podlog.Reader
+	view          *clusterView
+	deletionCosts *deletionCosts
+	fence         epochFence
+	scaler        *workloadScaler
+	router        *serviceRouter
+	maintainer    *maintainer
+	jobs          *jobs.Runner
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -106,73 +104,103 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+	watched, err := parseNamespaces(options.Namespaces, ownNamespace)
+	if err != nil {
+		return nil, err
+	}
+	api, err := newClients(config)
+	if err != nil {
+		return nil, err
+	}
+	scope := apiclient.Scope{
+		Own:     ownNamespace,
+		Watched: watched,
+	}
+	return newDriver(options, scope, api, log), nil
+}
+
+// clients holds a client for each kind of request that has its own rate limit.
+type clients struct{ shared, jobs, events, slices, lease *apiclient.Client }
+
+func newClients(config *rest.Config) (c clients, err error) {
+	c.shared, err = apiclient.New(config, ScaleQPS, ScaleBurst, 0)
+	if err != nil {
+		return c, err
+	}
+	c.jobs, err = apiclient.New(config, jobQPS, jobBurst, 0)
+	if err != nil {
+		return c, err
+	}
+	c.events, err = apiclient.New(config, events.QPS, events.QPS, apiclient.RequestTimeout)
+	if err != nil {
+		return c, err
+	}
+	c.slices, err = apiclient.New(config, ScaleQPS, ScaleBurst, apiclient.ShortRequestTimeout)
+	if err != nil {
+		return c, err
+	}
+	c.lease, err = apiclient.New(config, leaseQPS, leaseBurst, lease.RequestTimeout)
+	return c, err
+}
+
+// newDriver builds the parts, each after those that it uses.
+func newDriver(options Options, scope apiclient.Scope, api clients, log *slog.Logger) *Driver {
 	d := &Driver{
-		scope:        apiclient.Scope{Own: ownNamespace},
-		informers:    &apiclient.Informers{},
-		permissions:  apiclient.NewPermissions(log),
-		log:          log,
-		servicePorts: options.ServicePorts,
-		events:       events.NewRecorder(log),
-		eventSender:  events.Sender{Log: log},
+		scope:          scope,
+		servicePorts:   options.ServicePorts,
+		client:         api.shared,
+		leaseAPIClient: api.lease,
+		log:            log,
+		informers:      &apiclient.Informers{},
+		permissions:    apiclient.NewPermissions(log),
+		events:         events.NewRecorder(log),
+		eventSender: events.Sender{
+			Client: api.events,
+			Log:    log,
+		},
+		podLogs:       podlog.Reader{Client: api.jobs},
+		deletionCosts: newDeletionCosts(api.shared, log),
 	}
-	d.scope.Watched, err = parseNamespaces(options.Namespaces, ownNamespace)
-	if err != nil {
-		return nil, err
-	}
-	d.client, err = apiclient.New(config, ScaleQPS, ScaleBurst, 0)
-	if err != nil {
-		return nil, err
-	}
-	d.sleeping = newSleepTracker(d.events, log)
-	d.sleepStore = sleepStore{
-		api:       d.client.Core,
-		namespace: ownNamespace,
-	}
-	d.deletionCosts = newDeletionCosts(d.client, log)
-	d.view = newClusterView(d.sleeping, d.events)
+	sleeping := newSleepTracker(d.events, log)
+	d.view = newClusterView(sleeping, d.events)
 	d.scaler = &workloadScaler{
-		client:        d.client,
+		client:        api.shared,
 		permissions:   d.permissions,
 		view:          d.view,
 		deletionCosts: d.deletionCosts,
 		events:        d.events,
 	}
-	jobClient, err := apiclient.New(config, jobQPS, jobBurst, 0)
-	if err != nil {
-		return nil, err
+	d.router = &serviceRouter{
+		ownNamespace: scope.Own,
+		servicePorts: options.ServicePorts,
+		client:       api.slices,
+		permissions:  d.permissions,
+		view:         d.view,
+		log:          log,
 	}
-	d.podLogs = podlog.Reader{Client: jobClient}
+	d.maintainer = &maintainer{
+		view:     d.view,
+		sleeping: sleeping,
+		sleepStore: sleepStore{
+			client:    api.shared,
+			namespace: scope.Own,
+		},
+		scaler:      d.scaler,
+		permissions: d.permissions,
+		events:      d.events,
+		log:         log,
+	}
 	d.jobs = jobs.NewRunner(jobs.Options{
-		Scope:        d.scope,
-		Client:       jobClient,
-		SharedClient: d.client,
+		Scope:        scope,
+		Client:       api.jobs,
+		SharedClient: api.shared,
 		Informers:    d.informers,
 		Permissions:  d.permissions,
 		Configured:   options.Jobs,
 		Problems:     options.JobProblems,
 		Log:          log,
 	})
-	d.eventSender.Client, err = apiclient.New(config, events.QPS, events.QPS, apiclient.RequestTimeout)
-	if err != nil {
-		return nil, err
-	}
-	sliceClient, err := apiclient.New(config, ScaleQPS, ScaleBurst, apiclient.ShortRequestTimeout)
-	if err != nil {
-		return nil, err
-	}
-	d.router = &serviceRouter{
-		ownNamespace: ownNamespace,
-		servicePorts: options.ServicePorts,
-		client:       sliceClient,
-		permissions:  d.permissions,
-		view:         d.view,
-		log:          log,
-	}
-	d.leaseAPIClient, err = apiclient.New(config, leaseQPS, leaseBurst, lease.RequestTimeout)
-	if err != nil {
-		return nil, err
-	}
-	return d, nil
+	return d
 }
 
 // loadConfig returns the client configuration and the namespace that this scaler runs in.

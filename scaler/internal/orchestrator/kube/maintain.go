@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
@@ -24,14 +26,21 @@ const (
 	maintenanceRetryDelay = 5 * time.Second
 )
 
-var _ orchestrator.Maintainer = (*Driver)(nil)
+// maintainer does the work of Maintain. It keeps its state within run, and needs no lock.
+type maintainer struct {
+	view        *clusterView
+	sleeping    *sleepTracker
+	sleepStore  sleepStore
+	scaler      *workloadScaler
+	permissions *apiclient.Permissions
+	events      *events.Recorder
+	log         *slog.Logger
+}
 
-// Maintain implements orchestrator.Maintainer. It scales workloads back up that SlimFaas had scaled to zero
-// and that have since stopped being functions. To know which those are, it saves a sleep record for each
-// workload that it scales to zero in a ConfigMap. It also records warning Events.
-func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespace string) bool) {
-	d.setLeading(true)
-	defer d.setLeading(false)
+// run scales workloads back up that SlimFaas had scaled to zero and that have since stopped being functions, until ctx
+// is done. To know which those are, it saves a sleep record for each workload that it scales to zero in a ConfigMap. It
+// also records warning Events.
+func (m *maintainer) run(ctx context.Context, mustStayAtZero func(name, namespace string) bool) {
 	repeatTicker := time.NewTicker(repeatWarningsInterval)
 	defer repeatTicker.Stop()
 	var storedRecords sleepRecords // nil until loaded
@@ -41,12 +50,12 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		var err error
 		if storedRecords == nil {
 			var valid sleepRecords
-			storedRecords, valid, err = d.sleepStore.load(ctx)
-			d.view.mergeSleepRecords(valid)
+			storedRecords, valid, err = m.sleepStore.load(ctx)
+			m.view.mergeSleepRecords(valid)
 		}
-		restorePostponed, restoreErr := d.restoreWorkloads(ctx, mustStayAtZero)
+		restorePostponed, restoreErr := m.restoreWorkloads(ctx, mustStayAtZero)
 		if err == nil {
-			storedRecords, err = d.sleepStore.save(ctx, d.sleeping.snapshot(), storedRecords)
+			storedRecords, err = m.sleepStore.save(ctx, m.sleeping.snapshot(), storedRecords)
 		}
 		err = errors.Join(restoreErr, err)
 
@@ -55,45 +64,45 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 		case !restorePostponed && err == nil:
 			lastLoggedError = ""
 		case !restorePostponed && (apiclient.IsForbidden(err) || apierrors.IsNotFound(err)):
-			retryTimer = time.After(d.permissions.PollInterval)
+			retryTimer = time.After(m.permissions.PollInterval)
 		default:
 			retryTimer = time.After(maintenanceRetryDelay)
 		}
 		if err != nil && err.Error() != lastLoggedError && ctx.Err() == nil {
 			lastLoggedError = err.Error()
-			d.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
+			m.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
 				"hint", "check that the scaler's Roles and the ConfigMap "+sleepingConfigMap+" are those of this release")
 		}
 		notify.Sleep(ctx, minMaintenanceInterval)
 		select {
 		case <-ctx.Done():
-		case <-d.sleeping.changed:
+		case <-m.sleeping.changed:
 		case <-retryTimer:
 		case <-repeatTicker.C:
-			d.view.repeatWarnings()
+			m.view.repeatWarnings()
 		}
 	}
 	if storedRecords != nil {
-		_, err := d.sleepStore.save(context.WithoutCancel(ctx), d.sleeping.snapshot(), storedRecords)
+		_, err := m.sleepStore.save(context.WithoutCancel(ctx), m.sleeping.snapshot(), storedRecords)
 		if err != nil {
-			d.log.Warn("sleep records not saved for the next leader", "err", err)
+			m.log.Warn("sleep records not saved for the next leader", "err", err)
 		}
 	}
 }
 
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
 // postponed is true if one was skipped because mustStayAtZero returned true for it, or an old pod is stopping.
-func (d *Driver) restoreWorkloads(
+func (m *maintainer) restoreWorkloads(
 	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
 ) (postponed bool, err error) {
-	for o, replicas := range d.view.sweepSleepRecords() {
-		name := d.view.functionName(o.workloadRef)
+	for o, replicas := range m.view.sweepSleepRecords() {
+		name := m.view.functionName(o.workloadRef)
 		if mustStayAtZero(name, o.namespace) {
 			postponed = true
 			continue
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
-		resourceVersion, patchErr := d.scaler.patchScale(requestCtx, o, replicas)
+		resourceVersion, patchErr := m.scaler.patchScale(requestCtx, o, replicas)
 		cancel()
 		if apierrors.IsConflict(patchErr) {
 			continue // the watch is about to show the newer object, which starts another pass
@@ -106,16 +115,10 @@ func (d *Driver) restoreWorkloads(
 			err = fmt.Errorf("restore %s: %w", o.key(), patchErr)
 			continue
 		}
-		d.view.cacheScaleResult(o, replicas, resourceVersion)
-		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
-		d.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
+		m.view.cacheScaleResult(o, replicas, resourceVersion)
+		m.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
+		m.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
 	}
 	return postponed, err
-}
-
-// setLeading tells the parts whether this scaler is the elected leader.
-func (d *Driver) setLeading(leading bool) {
-	d.router.setLeading(leading)
-	d.view.setLeading(leading)
 }

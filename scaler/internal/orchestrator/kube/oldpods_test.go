@@ -116,8 +116,7 @@ func TestWakeWaitsForPodThatTheWatchHasNotShown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d := offlineDriver()
-		d.scaler.client = apiClient
+		d := driverWithClient(apiClient)
 		d.view.cacheAndPublish(watchedObject(t, kindDeployment, "replicas: 0, strategy: {type: Recreate}", ""))
 		_, wakeErr := d.Wake(t.Context(), "web", "", 1)
 		_, scaleErr := d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "web", Replicas: 2})

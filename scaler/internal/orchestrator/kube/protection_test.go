@@ -14,28 +14,18 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podtest"
 )
 
 // offlineDriver returns a driver with an empty cache and no client, so any request to an API server panics.
-func offlineDriver() *Driver {
-	log := slog.New(slog.DiscardHandler)
-	d := &Driver{
-		log:         log,
-		permissions: apiclient.NewPermissions(log),
-		events:      events.NewRecorder(log),
-	}
-	d.sleeping = newSleepTracker(d.events, log)
-	d.view = newClusterView(d.sleeping, d.events)
+func offlineDriver() *Driver { return driverWithClient(nil) }
+
+// driverWithClient returns a driver that scales through client, and whose watch has listed nothing.
+func driverWithClient(client *apiclient.Client) *Driver {
+	d := newDriver(Options{}, apiclient.Scope{}, clients{shared: client}, slog.New(slog.DiscardHandler))
 	d.view.cluster = newClusterCache("ns")
 	d.view.feed = newFeed(&scaleRecorder{scales: map[string]orchestrator.ScaleResult{}})
-	d.scaler = &workloadScaler{
-		permissions: d.permissions,
-		view:        d.view,
-		events:      d.events,
-	}
 	return d
 }
 
@@ -137,7 +127,7 @@ func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	d := offlineDriver()
 	d.view.rememberScaledToZero(testDeployment("web", 1, 1, nil))
 	d.view.cacheAndPublish(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
-	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool {
+	postponed, err := d.maintainer.restoreWorkloads(t.Context(), func(name, namespace string) bool {
 		return name == "web" && namespace == "ns"
 	})
 	if !postponed || err != nil {

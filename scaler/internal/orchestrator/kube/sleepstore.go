@@ -8,7 +8,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/rest"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 )
@@ -20,7 +19,7 @@ const sleepingConfigMap = "slimfaas-sleeping"
 
 // sleepStore reads and writes sleepingConfigMap.
 type sleepStore struct {
-	api       rest.Interface
+	client    *apiclient.Client
 	namespace string
 }
 
@@ -29,7 +28,7 @@ func (s sleepStore) load(ctx context.Context) (stored, valid sleepRecords, err e
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	var configMap corev1.ConfigMap
-	err = apiclient.Get(ctx, s.api, s.namespace, "configmaps", sleepingConfigMap, &configMap)
+	err = apiclient.Get(ctx, s.client.Core, s.namespace, "configmaps", sleepingConfigMap, &configMap)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read ConfigMap %s: %w", sleepingConfigMap, err)
 	}
@@ -73,7 +72,7 @@ func (s sleepStore) save(ctx context.Context, current, stored sleepRecords) (sle
 	}
 	ctx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 	defer cancel()
-	err = s.api.Patch(types.MergePatchType).Namespace(s.namespace).Resource("configmaps").Name(sleepingConfigMap).
+	err = s.client.Core.Patch(types.MergePatchType).Namespace(s.namespace).Resource("configmaps").Name(sleepingConfigMap).
 		Param("fieldManager", apiclient.UserAgent).Body(body).Do(ctx).Error()
 	if err != nil {
 		return stored, fmt.Errorf("write ConfigMap %s: %w", sleepingConfigMap, err)
