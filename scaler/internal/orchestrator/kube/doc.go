@@ -5,6 +5,32 @@
 // A watchSession is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
 // clusterCache, the in-memory state from which orchestrator.Workload values are derived.
 //
+// # Parts
+//
+// [Driver] only connects the parts. None of them has a pointer to it, and no two refer to each other.
+//
+//   - clusterView holds the latest clusterCache, and publishes its changes to the sink. It passes each change to the
+//     sleepTracker, which remembers what SlimFaas scaled to zero, and to the problemReporter, which records warnings.
+//   - workloadScaler changes replica counts, and deletionCosts marks the pods that a scale-down should delete.
+//   - serviceRouter writes the EndpointSlices.
+//   - maintainer saves the sleep records, and restores the workloads that are no longer functions.
+//   - epochFence rejects a former leader's requests, for scaling and for jobs alike.
+//
+// What does not need the clusterCache is in the packages below: jobs runs the jobs, lease elects the leader, events
+// writes and reads Events, and secrets stores the certificates. They share apiclient, podinfo and podlog.
+//
+// # Order of locks
+//
+// A goroutine takes locks in this order:
+//
+//  1. clusterView.mu. It also guards the problemReporter, and a watchSession's cache and feed. It is held while the
+//     orchestrator.Sink is called.
+//  2. The lock of a session in package jobs, which is held while the orchestrator.RunSink is called.
+//  3. One of the others, under which no further lock is taken: that of sleepTracker, deletionCosts, serviceRouter,
+//     epochFence, apiclient.Permissions, podinfo.AddressClaims, or a run's last output.
+//
+// No lock is held during a request to the API server.
+//
 // # Use of client-go
 //
 // The scaler must see changes within milliseconds, and must notice when its view is stale. A refused watch therefore

@@ -12,8 +12,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-var _ orchestrator.EnvironmentLister = (*Driver)(nil)
-
 const (
 	kindCronJob = "CronJob"
 	kindJob     = "Job"
@@ -125,13 +123,6 @@ func (cluster *clusterCache) buildEnvironment(namespace string, e *environment) 
 		}
 	}
 	return built
-}
-
-// Environments implements orchestrator.EnvironmentLister. It builds them only now, so that a burst of pods costs one
-// walk of their namespace.
-func (d *Driver) Environments() (all map[string]*orchestrator.Environment) {
-	d.view.withLatest(func(cluster *clusterCache) { all = cluster.buildEnvironments() })
-	return all
 }
 
 func (cluster *clusterCache) buildEnvironments() map[string]*orchestrator.Environment {

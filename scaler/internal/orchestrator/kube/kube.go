@@ -13,13 +13,11 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/jobs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/lease"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/secrets"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 )
@@ -83,8 +81,6 @@ type Driver struct {
 	maintainer    *maintainer
 	jobs          *jobs.Runner
 }
-
-var _ orchestrator.Orchestrator = (*Driver)(nil)
 
 var clientLoggerOnce sync.Once
 
@@ -259,32 +255,3 @@ func parseNamespaces(configured []string, ownNamespace string) ([]string, error)
 	}
 	return namespaces, nil
 }
-
-// Namespace returns the namespace that this scaler runs in.
-func (d *Driver) Namespace() string { return d.scope.Own }
-
-// WatchedNamespaces returns the namespaces of the functions, or "*" for all.
-func (d *Driver) WatchedNamespaces() []string {
-	if d.scope.WatchesAll() {
-		return []string{allNamespaces}
-	}
-	return d.scope.Watched
-}
-
-// ListCount returns the number of full listings requested from the API server so far.
-func (d *Driver) ListCount() uint64 { return d.informers.ListCount() }
-
-var _ orchestrator.PermissionReporter = (*Driver)(nil)
-
-// MissingPermissions implements orchestrator.PermissionReporter.
-func (d *Driver) MissingPermissions() []orchestrator.MissingPermission {
-	return d.permissions.Missing()
-}
-
-// Elector returns an Elector for this process. identity must be unique among the scalers.
-func (d *Driver) Elector(identity string) *lease.Elector {
-	return lease.NewElector(d.leaseAPIClient, d.permissions, d.scope.Own, identity, d.log)
-}
-
-// Secrets returns the Secrets in the scaler's own namespace.
-func (d *Driver) Secrets() *secrets.Store { return secrets.NewStore(d.leaseAPIClient, d.scope.Own) }

@@ -15,8 +15,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-var _ orchestrator.NamespaceLister = (*Driver)(nil)
-
 const kindNamespace = "Namespace"
 
 func namespaceClient(client *apiclient.Client) apiclient.ResourceClient {

@@ -13,8 +13,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/logquery"
 )
 
-var _ orchestrator.OutputReader = (*Driver)(nil)
-
 // CopyReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
 // function's template, and of those that have crashed.
 func (d *Driver) CopyReplicaOutput(

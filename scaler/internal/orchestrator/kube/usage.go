@@ -1,25 +1,12 @@
 package kube
 
 import (
-	"context"
-
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
-
-var _ orchestrator.Meter = (*Driver)(nil)
-
-// Usage implements orchestrator.Meter. It reports resource requests rather than measurements, because they
-// are the capacity that pods reserve and the informers have already cached them. Sleeping functions are
-// included, and functions without requests are omitted.
-func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
-	var usage orchestrator.Usage
-	d.view.withLatest(func(cluster *clusterCache) { usage = cluster.usage() })
-	return usage, nil
-}
 
 func (cluster *clusterCache) usage() orchestrator.Usage {
 	usage := orchestrator.Usage{PerReplica: map[string]orchestrator.Resources{}}

@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -228,14 +227,4 @@ func (cluster *clusterCache) unscalableWarning(name string) string {
 		}
 	}
 	return ""
-}
-
-var _ orchestrator.Diagnoser = (*Driver)(nil)
-
-// ExplainMissingFunction implements orchestrator.Diagnoser.
-func (d *Driver) ExplainMissingFunction(name string) (reason string) {
-	d.view.withLatest(func(cluster *clusterCache) {
-		reason = cmp.Or(cluster.unscalableWarning(name), cluster.routing.missingTargetWarning(name))
-	})
-	return reason
 }
