@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
@@ -49,23 +50,18 @@ func (s Sender) send(ctx context.Context, event *corev1.Event) {
 
 type eventKey struct{ uid, reason string }
 
-// eventLimiter is a token bucket for each workload and reason. It holds the time at which each bucket is full again.
-type eventLimiter map[eventKey]time.Time
+// eventLimiter is a token bucket for each workload and reason.
+type eventLimiter map[eventKey]*rate.Limiter
 
 // allow reports whether an Event may be recorded now, and takes a token if so.
 func (l eventLimiter) allow(key eventKey, now time.Time) bool {
-	fullAt := l[key]
-	if fullAt.Before(now) {
-		fullAt = now
+	if l[key] == nil {
+		l[key] = rate.NewLimiter(rate.Every(eventInterval), eventBurst)
 	}
-	if fullAt.Sub(now) > (eventBurst-1)*eventInterval {
-		return false
-	}
-	l[key] = fullAt.Add(eventInterval)
-	return true
+	return l[key].AllowN(now, 1)
 }
 
 // prune deletes the buckets that are full, which behave the same as missing ones.
 func (l eventLimiter) prune(now time.Time) {
-	maps.DeleteFunc(l, func(_ eventKey, fullAt time.Time) bool { return fullAt.Before(now) })
+	maps.DeleteFunc(l, func(_ eventKey, bucket *rate.Limiter) bool { return bucket.TokensAt(now) >= eventBurst })
 }
