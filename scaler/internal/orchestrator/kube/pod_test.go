@@ -86,7 +86,7 @@ func TestPodPhase(t *testing.T) {
 		},
 		"a long non-ASCII message": {
 			pod:       podtest.New(withWaitingContainer("ImagePullBackOff", strings.Repeat("é", 200), 0)),
-			wantPhase: orchestrator.Pending, wantDetail: "container web: ImagePullBackOff: " + strings.Repeat("é", 133),
+			wantPhase: orchestrator.Pending, wantDetail: "container web: ImagePullBackOff: " + strings.Repeat("é", 133) + "…",
 		},
 		"crashes": {
 			pod: podtest.New(withWaitingContainer("CrashLoopBackOff", "", 3)), wantPhase: orchestrator.Pending,

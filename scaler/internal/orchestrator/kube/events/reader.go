@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // maxPodCreateErrorBytes limits the API server's message about a pod that it refused to create. The
@@ -58,7 +59,7 @@ func currentPodWarning(events []corev1.Event) (text string) {
 			text = ""
 		}
 	}
-	return strings.ToValidUTF8(text[:min(len(text), maxPodCreateErrorBytes)], "")
+	return strings.ToValidUTF8(truncate.Bytes(text, maxPodCreateErrorBytes), "")
 }
 
 // list returns the Events of an object that match filter, oldest first.
@@ -95,7 +96,7 @@ var remedies = []struct {
 
 // DescribePodCreateError turns the API server's message into text for users, with a remedy if one is known.
 func DescribePodCreateError(namespace, message string) string {
-	text := "cannot create a pod: " + strings.ToValidUTF8(message[:min(len(message), maxPodCreateErrorBytes)], "")
+	text := "cannot create a pod: " + strings.ToValidUTF8(truncate.Bytes(message, maxPodCreateErrorBytes), "")
 	for _, entry := range remedies {
 		if match := entry.pattern.FindStringSubmatch(message); match != nil {
 			return text + "; " + fmt.Sprintf(entry.remedy, namespace, match[1])

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 const (
@@ -23,8 +24,9 @@ const (
 	// QPS limits the Events of all workloads together.
 	QPS = 10
 	// maxPendingEvents bounds the Events that wait to be sent. Further ones are dropped.
-	maxPendingEvents     = 1000
-	maxEventMessageBytes = 1024
+	maxPendingEvents = 1000
+	// maxEventMessageBytes leaves room for the ellipsis within 1 KiB.
+	maxEventMessageBytes = 1024 - len("…")
 )
 
 // Recorder queues Events for a Sender. It is safe for concurrent use.
@@ -55,7 +57,7 @@ func (r *Recorder) Record(object corev1.ObjectReference, eventType, reason, mess
 		InvolvedObject:      object,
 		Type:                eventType,
 		Reason:              reason,
-		Message:             strings.ToValidUTF8(message[:min(len(message), maxEventMessageBytes)], ""),
+		Message:             strings.ToValidUTF8(truncate.Bytes(message, maxEventMessageBytes), ""),
 		Source:              corev1.EventSource{Component: apiclient.UserAgent},
 		ReportingController: apiclient.UserAgent,
 		FirstTimestamp:      now,

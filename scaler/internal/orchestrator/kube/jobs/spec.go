@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // Labels on the Jobs that the scaler creates, and on their pods.
@@ -498,7 +499,7 @@ func describeExit(e *endedAttempt) string {
 		text += " (signal: " + syscall.Signal(e.ExitCode-128).String() + ")"
 	}
 	if e.Message != "" {
-		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), podinfo.MaxDetailBytes)], "")
+		text += ": " + strings.ToValidUTF8(truncate.Bytes(e.Message, podinfo.MaxDetailBytes), "")
 	}
 	return text
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/truncate"
 )
 
 // MaxDetailBytes limits messages from the container runtime.
@@ -111,8 +112,8 @@ func StuckReason(pod *corev1.Pod) string {
 	if waiting.Message != "" {
 		text += ": " + waiting.Message
 	}
-	// Truncation may split a rune, and invalid UTF-8 cannot be sent in a protobuf string.
-	return strings.ToValidUTF8(text[:min(len(text), MaxDetailBytes)], "")
+	// The runtime's message may hold any bytes, and invalid UTF-8 cannot be sent in a protobuf string.
+	return strings.ToValidUTF8(truncate.Bytes(text, MaxDetailBytes), "")
 }
 
 // DescribeTermination returns how a container ended, in parentheses and with a leading space.
