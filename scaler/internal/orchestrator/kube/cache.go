@@ -333,8 +333,9 @@ func (cluster *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica
 func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
 	target := h.chooseTarget(p.pod)
 	instance := instanceID(p.pod, podinfo.ContainerStatus(p.pod, target.container))
-	return replicaFromPod(p.pod, target,
-		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, podinfo.ContainerStatus(p.lastReadyPod, target.container)))
+	wasReady := p.lastReadyPod != nil &&
+		instance == instanceID(p.lastReadyPod, podinfo.ContainerStatus(p.lastReadyPod, target.container))
+	return replicaFromPod(p.pod, target, wasReady)
 }
 
 // buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.

@@ -65,7 +65,8 @@ func (c *deletionCosts) markVictims(ctx context.Context, o *workloadObject, vict
 			c.setAt[o.namespace+"/"+name] = time.Now()
 			c.mu.Unlock()
 		case apierrors.IsNotFound(err):
-		case (apiclient.IsDenied(err) || apiclient.IsWebhookDenial(err.Error())) && o.annotations[function.AnnotationIdleCheck] == "":
+		case (apiclient.IsDenied(err) || apiclient.IsWebhookDenial(err.Error())) &&
+			o.annotations[function.AnnotationIdleCheck] == "":
 			c.log.Warn("a policy denies setting pod deletion cost, so Kubernetes chooses which pods to delete",
 				"namespace", o.namespace, "err", err)
 		default:
@@ -80,7 +81,8 @@ func (c *deletionCosts) markVictims(ctx context.Context, o *workloadObject, vict
 func (c *deletionCosts) checkPodPatchPermission(ctx context.Context, namespace string) error {
 	ctx, cancel := context.WithTimeout(ctx, apiclient.ShortRequestTimeout)
 	defer cancel()
-	if err := c.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); apiclient.IsForbidden(err) {
+	err := c.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null")
+	if apiclient.IsForbidden(err) {
 		return err
 	}
 	return nil

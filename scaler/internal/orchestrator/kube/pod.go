@@ -189,7 +189,8 @@ func podPhase(
 	case pod.Status.Phase == corev1.PodSucceeded:
 		return orchestrator.TerminatingOrFailed, "its containers exited", false
 	}
-	if scheduled := podinfo.Condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	scheduled := podinfo.Condition(pod, corev1.PodScheduled)
+	if scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return orchestrator.Pending, fmt.Sprintf("%s: %s",
 			scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
 	}

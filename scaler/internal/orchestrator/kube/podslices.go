@@ -99,7 +99,8 @@ func (cluster *clusterCache) readyPods(o *workloadObject) (ready []*corev1.Pod) 
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name].pod
 		condition := podinfo.Condition(pod, corev1.PodReady)
-		if condition != nil && condition.Status == corev1.ConditionTrue && pod.DeletionTimestamp == nil && !podinfo.HasExited(pod) {
+		isReady := condition != nil && condition.Status == corev1.ConditionTrue
+		if isReady && pod.DeletionTimestamp == nil && !podinfo.HasExited(pod) {
 			ready = append(ready, pod)
 		}
 	}

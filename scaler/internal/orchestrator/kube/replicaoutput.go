@@ -41,7 +41,8 @@ func (d *Driver) CopyReplicaOutput(
 			mainContainer = name
 		}
 	}
-	return podlog.CopyWithCrashes(w, pod, mainContainer, options, func(w io.Writer, podOptions *corev1.PodLogOptions) error {
+	read := func(w io.Writer, podOptions *corev1.PodLogOptions) error {
 		return d.podLogs.CopyAndMapErrors(ctx, w, function, pod.Namespace, pod.Name, podOptions)
-	})
+	}
+	return podlog.CopyWithCrashes(w, pod, mainContainer, options, read)
 }

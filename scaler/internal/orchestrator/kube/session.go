@@ -145,8 +145,8 @@ func (s *watchSession) startInformers(
 
 // trySkipNamespace reports whether the session may continue without a forbidden namespace. At least one
 // namespace must remain; skipCount includes this one. A previously readable namespace is skipped only after
-// apiclient.ForbiddenGracePeriod, because an API server that has just started briefly forbids everything. The first attempt
-// starts that period.
+// apiclient.ForbiddenGracePeriod, because an API server that has just started briefly forbids everything. The first
+// attempt starts that period.
 func (s *watchSession) trySkipNamespace(namespace string, skipCount int) bool {
 	if skipCount >= len(s.scope.Watched) {
 		return false

@@ -142,8 +142,8 @@ func (cluster *clusterCache) attributeChangeToScaler(r workloadRef, generation i
 func countResets(changes []replicaChange, now time.Time) (resetCount int, lastReset replicaChange) {
 	for i := 1; i < len(changes); i++ {
 		earlier, later := changes[i-1], changes[i]
-		if earlier.manager == apiclient.UserAgent && later.manager != apiclient.UserAgent && later.newReplicas == earlier.oldReplicas &&
-			now.Sub(later.observedAt) < resetWindow {
+		if earlier.manager == apiclient.UserAgent && later.manager != apiclient.UserAgent &&
+			later.newReplicas == earlier.oldReplicas && now.Sub(later.observedAt) < resetWindow {
 			resetCount++
 			lastReset = later
 		}

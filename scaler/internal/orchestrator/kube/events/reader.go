@@ -70,7 +70,8 @@ func (r Reader) list(ctx context.Context, object Object, filter fields.Set) ([]c
 	selector := fields.Set{"involvedObject.kind": object.Kind, "involvedObject.name": object.Name}
 	maps.Copy(selector, filter)
 	err := r.Client.Core.Get().Namespace(object.Namespace).Resource("events").
-		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, apiclient.ParameterCodec()).Do(ctx).Into(&events)
+		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, apiclient.ParameterCodec()).
+		Do(ctx).Into(&events)
 	if err != nil {
 		return nil, fmt.Errorf("list the events of %s %s: %w", object.Kind, object.Name, err)
 	}

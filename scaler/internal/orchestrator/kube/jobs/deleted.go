@@ -21,7 +21,11 @@ func (s *session) recordDeletedRuns(now time.Time) (runs []orchestrator.Run) {
 			continue
 		}
 		for _, pod := range pods {
-			s.deletedRuns[name] = deletedRun{pod.Labels[podinfo.JobNameLabel], pod.Namespace, now.Add(podinfo.GarbageCollectionTimeout)}
+			s.deletedRuns[name] = deletedRun{
+				job:        pod.Labels[podinfo.JobNameLabel],
+				namespace:  pod.Namespace,
+				orphanedAt: now.Add(podinfo.GarbageCollectionTimeout),
+			}
 		}
 		if run, ok := s.updateDeletedRun(name); ok {
 			runs = append(runs, run)

@@ -176,7 +176,8 @@ func (r *Runner) CopyRunOutput(ctx context.Context, w io.Writer, name string, op
 	if newest == nil {
 		return nil // no pod has been created yet
 	}
-	return r.podLogs.CopyAndMapErrors(ctx, w, name, j.Namespace, newest.Name, podlog.NewOptions(mainContainerName(j), options))
+	podOptions := podlog.NewOptions(mainContainerName(j), options)
+	return r.podLogs.CopyAndMapErrors(ctx, w, name, j.Namespace, newest.Name, podOptions)
 }
 
 // newestPod returns the pod of a run's latest attempt, or nil.

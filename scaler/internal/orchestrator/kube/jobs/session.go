@@ -232,7 +232,11 @@ func (s *session) removeKubeJob(_, name string) {
 	defer s.mu.Unlock()
 	if j := s.kubeJobs[name]; j != nil && s.snapshotDelivered {
 		s.publishLastOutput(name)
-		s.deletedRuns[name] = deletedRun{j.Labels[podinfo.JobNameLabel], j.Namespace, time.Now().Add(podinfo.GarbageCollectionTimeout)}
+		s.deletedRuns[name] = deletedRun{
+			job:        j.Labels[podinfo.JobNameLabel],
+			namespace:  j.Namespace,
+			orphanedAt: time.Now().Add(podinfo.GarbageCollectionTimeout),
+		}
 	}
 	delete(s.kubeJobs, name)
 	delete(s.outputs, name)
@@ -277,7 +281,8 @@ func (s *session) fetchOutput(ctx context.Context, request outputRequest) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	text, err := s.readOutputTail(timeoutCtx, request)
-	for err != nil && !apiclient.IsForbidden(err) && !apierrors.IsNotFound(err) && notify.Sleep(timeoutCtx, apiclient.ReconnectInterval) {
+	for err != nil && !apiclient.IsForbidden(err) && !apierrors.IsNotFound(err) &&
+		notify.Sleep(timeoutCtx, apiclient.ReconnectInterval) {
 		text, err = s.readOutputTail(timeoutCtx, request)
 	}
 	if ctx.Err() != nil {

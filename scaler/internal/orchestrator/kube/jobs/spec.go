@@ -446,7 +446,8 @@ func trueJobCondition(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.Jo
 func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
 	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range statuses {
-			if waiting := statuses[i].State.Waiting; waiting != nil && slices.Contains(podinfo.ImageErrorReasons, waiting.Reason) {
+			waiting := statuses[i].State.Waiting
+			if waiting != nil && slices.Contains(podinfo.ImageErrorReasons, waiting.Reason) {
 				isImageError = true
 			}
 		}
@@ -455,7 +456,8 @@ func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
 	if detail != "" {
 		return detail, isImageError
 	}
-	if scheduled := podinfo.Condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	scheduled := podinfo.Condition(pod, corev1.PodScheduled)
+	if scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return scheduled.Reason + ": " + scheduled.Message, false
 	}
 	return "", false

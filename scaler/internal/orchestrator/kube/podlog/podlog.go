@@ -42,8 +42,9 @@ func NewOptions(container string, options logquery.Options) *corev1.PodLogOption
 	return podOptions
 }
 
-// CopyWithCrashes writes the log of a pod's main container, preceded by the last output of whatever has crashed: an init
-// container or a sidecar that is down, and the main container's previous run. read copies the log of one container.
+// CopyWithCrashes writes the log of a pod's main container, preceded by the last output of whatever has crashed: an
+// init container or a sidecar that is down, and the main container's previous run. read copies the log of one
+// container.
 func CopyWithCrashes(
 	w io.Writer, pod *corev1.Pod, mainContainer string, options logquery.Options,
 	read func(io.Writer, *corev1.PodLogOptions) error,
