@@ -40,11 +40,6 @@ const (
 	kindJob = "Job"
 )
 
-const (
-	jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
-		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + podlog.Permission
-)
-
 // session is one list-and-watch of all jobs and their runs, and the cache that it fills. A SlimFaas
 // job is defined by a CronJob or by the configuration, and each run of it is a Kubernetes Job, which may make
 // several attempts. The session lasts until a watch fails.

@@ -17,10 +17,13 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podlog"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
-// The RBAC rules, as YAML, that the scaler's Role needs to run jobs.
+// jobPermissions are the RBAC rules, as YAML, that the scaler's Role needs to run jobs.
+const jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
+	`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + podlog.Permission
 
 // WatchRuns sends the sink all jobs and runs, and then their changes, until ctx is done.
 func (r *Runner) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {

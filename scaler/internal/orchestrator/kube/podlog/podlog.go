@@ -93,6 +93,7 @@ func (c *lineCounter) Write(p []byte) (int, error) {
 // TailBuffer is a writer that keeps the last maxOutputBytes written to it.
 type TailBuffer struct{ data []byte }
 
+// Write appends p, and drops the oldest bytes beyond the limit.
 func (b *TailBuffer) Write(p []byte) (int, error) {
 	b.data = append(b.data, p...)
 	if excess := len(b.data) - maxOutputBytes; excess > 0 {
