@@ -96,8 +96,8 @@ var allowedImporters = map[string][]string{
 	},
 	"golang.org/x/term":           {"edge/cli", "shared/program/progress"},
 	"golang.org/x/text":           {"deploy/internal/detect", "shared/util/digest", "shared/util/userinput"},
-	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube"},
-	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube"},
+	"k8s.io/apimachinery/pkg/api": {"shared/job", "scaler/internal/orchestrator/kube/..."},
+	"k8s.io/client-go":            {"scaler/internal/orchestrator/kube/..."},
 	"mvdan.cc/sh":                 {"deploy/internal/manifest"},
 	"net/http/httputil":           {"integration/bench/proxy"},
 }
