@@ -59,7 +59,7 @@ own_target_dirs := apps kube/e2e manual transparency upgrade web
 other_packages = $$(go list ./... | grep -v $(patsubst %,-e '/integration/%$$',$(smoke_dirs) $(e2e_dirs) $(long_dirs) $(own_target_dirs)))
 # The packages with tests that call testkit.SkipUnderRace.
 no_race_packages := ./queue/internal/{app,dispatch,fsm,fsm/job,fsm/stats,fsm/stream,storage/statestore,storage/wal} \
-  ./scaler/internal/decide/... ./shared/function
+  ./scaler/internal/decide/... ./shared/{function,util/rawsocket}
 # CLUSTERS bounds the number of stacks. A test that waits for one counts against -parallel, so that limit is higher.
 processes = CLUSTERS=$(or $(CLUSTERS),4) go test -ldflags="-s -w" -p 1 -parallel 128 -count=1 -timeout 45m
 smoke: build

@@ -32,6 +32,7 @@ type batchingConn struct {
 }
 
 func newBatchingConn(c *conn) *batchingConn {
+	c.useRawSyscalls()
 	c.batching = &batchingConn{conn: c}
 	return c.batching
 }
@@ -39,7 +40,7 @@ func newBatchingConn(c *conn) *batchingConn {
 // Write implements net.Conn.
 func (b *batchingConn) Write(p []byte) (int, error) {
 	if !b.isHTTP2.Load() {
-		return b.TCPConn.Write(p)
+		return b.rawSocket.Write(p)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,7 +76,7 @@ func (b *batchingConn) flush() {
 // send writes the batch followed by p. b.mu must be held.
 func (b *batchingConn) send(p []byte) {
 	if len(p) == 0 {
-		_, b.writeErr = b.TCPConn.Write(b.batch)
+		_, b.writeErr = b.rawSocket.Write(b.batch)
 	} else {
 		pieces := net.Buffers{b.batch, p}
 		_, b.writeErr = pieces.WriteTo(b.TCPConn)

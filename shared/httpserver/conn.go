@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/rawsocket"
 )
 
 // conn is a server connection that knows whether a request has started to arrive.
@@ -30,6 +31,7 @@ type conn struct {
 	skipsTLS   bool          // see Server.Adopt
 	tls        *tlsStream    // nil without TLS
 	batching   *batchingConn // the layer between tls and this conn; nil without TLS or Options.Plain
+	rawSocket  net.Conn      // TCPConn with raw system calls, or nil; see useRawSyscalls
 	meter      io.Reader     // see Options.MeterHTTP2; set before net/http gets the connection
 
 	age      connAge     // set when the connection is first tracked
@@ -133,6 +135,28 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) readMetered(p []byte) (int, error) {
 	if c.meter != nil {
 		return c.meter.Read(p)
+	}
+	return c.readSocket(p)
+}
+
+// useRawSyscalls makes reads and short writes cheaper. No read or write may be in progress.
+func (c *conn) useRawSyscalls() {
+	if c.rawSocket == nil {
+		c.rawSocket = rawsocket.Wrap(c.TCPConn)
+	}
+}
+
+// Write implements net.Conn.
+func (c *conn) Write(p []byte) (int, error) {
+	if c.rawSocket != nil {
+		return c.rawSocket.Write(p)
+	}
+	return c.TCPConn.Write(p)
+}
+
+func (c *conn) readSocket(p []byte) (int, error) {
+	if c.rawSocket != nil {
+		return c.rawSocket.Read(p)
 	}
 	return c.TCPConn.Read(p)
 }

@@ -144,6 +144,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 	default: // the first read serves or hands over whatever arrives
 		_ = c.SetReadDeadline(time.Now().Add(p.server.silentTimeout))
 	}
+	c.useRawSyscalls()
 	if c.upload != nil {
 		handedOver = p.handOverToNetHTTP(c, nil)
 		return

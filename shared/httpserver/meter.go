@@ -20,7 +20,7 @@ type HTTP2Socket interface {
 // socketReader is the HTTP2Socket of a conn.
 type socketReader conn
 
-func (r *socketReader) Read(p []byte) (int, error) { return r.TCPConn.Read(p) }
+func (r *socketReader) Read(p []byte) (int, error) { return (*conn)(r).readSocket(p) }
 
 func (r *socketReader) Peer() netip.Addr {
 	addr, _ := r.remoteAddr.(*net.TCPAddr)

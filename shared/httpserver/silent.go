@@ -27,7 +27,7 @@ func (p *fastPath) awaitFirstByte(c *conn) (arrived bool) {
 func (c *conn) fillReadAhead() error {
 	buffer := readBuffers.Get().(*[FastPathBufferSize]byte)
 	defer readBuffers.Put(buffer)
-	n, err := c.TCPConn.Read(buffer[:])
+	n, err := c.readSocket(buffer[:])
 	c.bytesRead.Add(int64(n))
 	c.readAhead = append(c.readAhead, buffer[:n]...)
 	return err

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/slimfaas/slimfaas/shared/util/rawsocket"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
@@ -34,7 +35,7 @@ type end struct {
 
 // newEnd requires a TCP connection, with or without TLS.
 func newEnd(c net.Conn) *end {
-	e := &end{stream: c}
+	e := &end{stream: rawsocket.Wrap(c)}
 	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = secure.NetConn()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
+	"github.com/slimfaas/slimfaas/shared/util/rawsocket"
 )
 
 // http2Pool holds the HTTP/2 connections to replicas. It lends each to one client connection at a time, for as long
@@ -151,6 +152,7 @@ func (o Options) dialHTTP2(ctx context.Context, network, address string) (net.Co
 		return nil, err
 	}
 	c := ctx.Value(dialingConnKey{}).(*http2Conn)
+	conn = rawsocket.Wrap(conn)
 	c.meter = stall.NewReplicaMeter(ctx, conn)
 	return &cappedSettingsConn{
 		Conn:       &batchingConn{Conn: conn},

@@ -40,7 +40,7 @@ func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	c.noteRequest(h.ContentLength)
 	c.offeredUpgrade = h.Upgrade
 	c.trailer = h.Trailer
-	n, err := c.Conn.Write(b)
+	n, err := c.rawSocket.Write(b)
 	if cap(b) <= maxPooledHeaderBufferBytes {
 		*buffer = b
 		headerBuffers.Put(buffer)
@@ -329,6 +329,7 @@ func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
 		c.reader.Reset(nil)
 		detachedReaders.Put(c.reader)
 	}
+	c.rawSocket = nil
 	c.parser = http1.ResponseParser{}
 	c.chunkedBody = chunkedBody{}
 	c.reader = nil // keeping the buffer would double the memory of an idle tunnel

@@ -177,7 +177,7 @@ func TestReadResponse(t *testing.T) {
 	} {
 		fakeConn := &bufferConn{}
 		fakeConn.WriteString(c.rawResponse)
-		conn := &Conn{Conn: fakeConn, maxHeaderBytes: 1000, method: c.method}
+		conn := &Conn{Conn: fakeConn, rawSocket: fakeConn, maxHeaderBytes: 1000, method: c.method}
 		conn.reader = bufio.NewReaderSize((*headerLimitReader)(conn), 16)
 		got1xx := 0
 		resp, err := conn.ReadResponse(func(*http.Response) { got1xx++ })

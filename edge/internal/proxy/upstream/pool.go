@@ -17,6 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/httpserver/http1"
+	"github.com/slimfaas/slimfaas/shared/util/rawsocket"
 )
 
 // The limits of the edge's pool for replicas. Options explains them.
@@ -283,6 +284,7 @@ func (p *Pool) Close() {
 // Conn is a connection that one request at a time is sent over. It implements Exchange.
 type Conn struct {
 	net.Conn
+	rawSocket       net.Conn // Conn with raw system calls, for request headers and responses
 	pool            *Pool
 	address         string
 	reader          *bufio.Reader
@@ -315,6 +317,7 @@ var detachedReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil
 
 func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
 	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeaderBytes}
+	c.rawSocket = rawsocket.Wrap(netConn)
 	c.reader, _ = detachedReaders.Get().(*bufio.Reader)
 	c.reader.Reset((*headerLimitReader)(c))
 	c.idleChecker.init(netConn)
@@ -391,7 +394,7 @@ func (l *headerLimitReader) Read(p []byte) (int, error) {
 
 func (l *headerLimitReader) read(p []byte) (int, error) {
 	if len(l.prefetched) == 0 {
-		return l.Conn.Read(p)
+		return l.rawSocket.Read(p)
 	}
 	n := copy(p, l.prefetched)
 	l.prefetched = l.prefetched[n:]
