@@ -228,12 +228,10 @@ func (x *exchange) awaitContinue(resp *http.Response) {
 type acknowledgedUpload struct {
 	conn          upstream.Exchange
 	stopCanceling func() bool // keeps a caller's disconnect from closing conn
-	isChunked     bool        // it may go on until its sender sees the end of the response
 }
 
 // awaitAcknowledgedUpload waits for an upload that outlives the function's response. Call it before the end of that
-// response is written, because many callers stop sending when they see the end. A chunked upload is only
-// protected from its caller's disconnect, and is awaited after the response.
+// response is written, because many callers stop sending when they see the end.
 func (x *exchange) awaitAcknowledgedUpload() {
 	upload := x.acknowledgedUpload
 	x.acknowledgedUpload = acknowledgedUpload{}
@@ -243,9 +241,7 @@ func (x *exchange) awaitAcknowledgedUpload() {
 	// The caller may leave as soon as it has sent the last byte. This also keeps the connection from being reused, as
 	// the replica might take a body that it has not read for the next request.
 	upload.stopCanceling()
-	if !upload.isChunked {
-		upstream.AwaitUpload(x.bodyReader.Load().closed, upload.conn, &x.bodyBytesRead)
-	}
+	upstream.AwaitUpload(x.bodyReader.Load().closed, upload.conn, &x.bodyBytesRead)
 }
 
 // isUploading reports whether an attempt is still sending the request body.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"strings"
 	"testing"
 	"time"
@@ -61,56 +60,6 @@ func checkAcknowledgedUpload(t *testing.T, responseBytes int) {
 	if err := <-responseEnded; err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case got := <-received:
-		if got != size {
-			t.Errorf("the function received %d bytes, want %d", got, size)
-		}
-	case <-time.After(testkit.Deadline):
-		t.Error("the function is still reading, want it to have the whole body")
-	}
-	p.waitForIdle(t)
-}
-
-// The caller sends its body only once it has the whole response, and leaves after the last byte.
-func TestFunctionGetsChunkedBodyAfterItsResponse(t *testing.T) {
-	t.Parallel()
-	for name, response := range map[string]string{
-		"no content": "204 No Content\r\n\r\n",
-		"empty":      "202 Accepted\r\nContent-Length: 0\r\n\r\n",
-		"short":      "202 Accepted\r\nContent-Length: 2\r\n\r\nok",
-		"long":       "200 OK\r\nContent-Length: 100000\r\n\r\n" + strings.Repeat("y", 100_000),
-	} {
-		t.Run(name, func(t *testing.T) { checkAcknowledgedChunkedUpload(t, "HTTP/1.1 "+response) })
-	}
-}
-
-func checkAcknowledgedChunkedUpload(t *testing.T, response string) {
-	const size = 100_000
-	received := make(chan int64, 1)
-	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
-		readHeaderLines(r)
-		_, _ = io.WriteString(c, response)
-		n, _ := io.Copy(io.Discard, httputil.NewChunkedReader(r))
-		received <- n
-	}))
-	c, err := net.Dial("tcp", p.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(testkit.Deadline))
-	_, _ = io.WriteString(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n")
-	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-		t.Fatal(err)
-	}
-	_, _ = fmt.Fprintf(c, "%x\r\n%s\r\n0\r\n\r\n", size-1, strings.Repeat("x", size-1))
-	_ = c.Close()
 	select {
 	case got := <-received:
 		if got != size {

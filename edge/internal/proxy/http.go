@@ -86,23 +86,14 @@ func (f *Forwarder) attemptRequest(
 		return false
 	}
 	relayRequiredUpgrade(w, r, resp)
-	isChunkedUpload := upstream.ChunkedUploadOutlivesResponse(r, resp)
-	if isChunkedUpload || upstream.UploadOutlivesResponse(r, resp) {
-		x.acknowledgedUpload = acknowledgedUpload{
-			conn:          conn,
-			stopCanceling: stopWatch,
-			isChunked:     isChunkedUpload,
-		}
+	if upstream.UploadOutlivesResponse(r, resp) {
+		x.acknowledgedUpload = acknowledgedUpload{conn: conn, stopCanceling: stopWatch}
 	}
 	isIntact, err := f.relayAndTrack(w, x, resp, conn)
 	if err != nil {
 		x.abortResponse(err)
 	}
 	x.awaitAcknowledgedUpload() // a response without a length or a body ends only when the handler returns
-	if isChunkedUpload && x.isUploading() {
-		_ = flush(w) // a caller that has left may still have sent its whole body
-		upstream.AwaitUpload(x.bodyReader.Load().closed, conn, &x.bodyBytesRead)
-	}
 	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.

@@ -26,17 +26,9 @@ var ErrUploadTimeout = fmt.Errorf("sending the rest of the request body: %w", co
 // until its sender sees the end of the response. After any other status than 2xx, or with Connection: close, the
 // replica does not want the rest.
 func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
-	return r.ContentLength > 0 && acknowledges(resp)
+	isSuccess := resp.StatusCode >= 200 && resp.StatusCode <= 299
+	return r.ContentLength > 0 && isSuccess && !resp.Close
 }
-
-// ChunkedUploadOutlivesResponse is like UploadOutlivesResponse for a body of unknown length, whose sender must get the
-// whole response first. That takes HTTP/1.1 and a response with a length: any other response ends only when the edge's
-// handler returns, after which the body cannot be read.
-func ChunkedUploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
-	return r.ContentLength < 0 && r.ProtoMajor == 1 && resp.ContentLength >= 0 && acknowledges(resp)
-}
-
-func acknowledges(resp *http.Response) bool { return resp.StatusCode/100 == 2 && !resp.Close }
 
 // AwaitUpload waits until done is closed, or the replica has stopped reading. written counts the bytes of the body that
 // were passed to exchange.
