@@ -30,7 +30,7 @@ var topics = []topic{
 	{"Load shedding", regexp.MustCompile(`RATE_LIMIT`)},
 	{"Scaling and draining", regexp.MustCompile(`DRAIN|SCALE_MAX|VANISHED`)},
 	{"Logs and monitoring", regexp.MustCompile(`LOG|METRICS|PROFILE|FRONT`)},
-	{"Tuning", regexp.MustCompile(`FAST_LANE|EVENT_LOOP|TUNING`)},
+	{"Tuning", regexp.MustCompile(`FAST_LANE|EVENT_LOOP`)},
 	{"Other settings", regexp.MustCompile(``)},
 }
 

@@ -28,8 +28,9 @@ type problemScanner struct {
 // exactly the described types.
 func findProblemTypes(source *sourceTree, described map[string]problemDescription) (map[string]string, error) {
 	scanner := problemScanner{titles: map[string]string{}, constants: map[string]string{}}
-	// Package problem comes first because it defines the constants and the general titles.
-	for _, top := range []string{"shared/api/problem", "edge", "queue", "scaler", "shared"} {
+	// Package problem comes first because it defines the constants and the general titles. Sync calls come next,
+	// because other routes give special cases of their problems other titles.
+	for _, top := range []string{"shared/api/problem", "edge/internal/synccall", "edge", "queue", "scaler", "shared"} {
 		err := fs.WalkDir(os.DirFS(source.root), top, func(dir string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.IsDir() {
 				return err
