@@ -92,7 +92,7 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 		admin + "/ready":             "503 NOT_READY",
 		public + "/function/fib/x":   "503",
 		public + "/status-functions": "200 []",
-		public + "/metrics":          "200",
+		public + "/metrics":          "404", // only for internal callers
 		admin + "/metrics":           "200",
 		public + "/nowhere":          "404",
 	} {

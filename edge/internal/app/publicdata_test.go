@@ -40,6 +40,7 @@ func TestPublicDataAllowsAnyOriginOnlyIfConfiguredExplicitly(t *testing.T) {
 	for setting := range wantAllowOriginBySetting {
 		options := testOptions(t)
 		options.Data.Visibility = "Public"
+		options.Access = app.Access{} // testOptions allows every origin
 		if _, err := settings.Load("EDGE_", &options.Access, []string{setting}); err != nil {
 			t.Fatal(err)
 		}
