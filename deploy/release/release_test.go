@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -168,6 +169,9 @@ func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Kustomize 5.5 does not know that admission policies have no namespace. The API server ignores the one that it adds.
+	policyNamespace := regexp.MustCompile(`(\nkind: ValidatingAdmissionPolicy\w*\nmetadata:\n(?:  .*\n)*?)  namespace: .*\n`)
+	want = policyNamespace.ReplaceAll(want, []byte("$1"))
 	r := newStubRelease(t)
 	r.imageRepo = "slimfaas"
 	r.version = "dev"
