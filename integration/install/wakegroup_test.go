@@ -49,11 +49,22 @@ func TestWakeGroupSleepsDespiteItsOwnConnections(t *testing.T) {
     command: exec redis-server --bind 127.0.0.1 --port {port} --save ''
     annotations: {SlimFaas/Listen: %[1]s/tcp, %[2]s}
   worker:
-    command: while true; do redis-cli -p %[1]s blmove work done left left 0 || sleep 0.1; done
+    command: true >started; while true; do redis-cli -p %[1]s blmove work done left left 0 || sleep 0.1; done
     health: {none: true}
     annotations: {%[2]s}
 `, port, "SlimFaas/WakeGroup: a, SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1")}))
-	up.awaitSleeps("", 2) // while the worker is still stopping, a connection counts as its own
+	// On a slow machine, the first sleep can come before `up` reports any. The group must also stay asleep for longer
+	// than a wake lasts, because until then a connection counts as one of the stopping worker.
+	const wakeTTL = 3 * time.Second
+	lastAwakeAt := time.Now()
+	if !waitUntil(waitTimeout, func() bool {
+		if _, err := os.Stat(filepath.Join(up.dir, "started")); err != nil || up.awakeFunctions() != "" {
+			lastAwakeAt = time.Now()
+		}
+		return time.Since(lastAwakeAt) > wakeTTL
+	}) {
+		t.Fatalf("the functions do not sleep:\n%s\n%s", up.runCLI("ls"), up.Output())
+	}
 	before := up.Output()
 	// The client stays connected until the job is done, because the worker may take longer than the idle timeout.
 	const submitJob = `printf 'lpush work first-job\nblpop done 60\n' | redis-cli -p `
