@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
@@ -113,9 +111,11 @@ func describeMachine() string {
 	if match := regexp.MustCompile(`model name\s*: (.*)`).FindSubmatch(cpuInfo); match != nil {
 		model = string(match[1])
 	}
-	var info unix.Sysinfo_t
-	_ = unix.Sysinfo(&info) // fails only for a bad address
-	const loadScale = 1 << unix.SI_LOAD_SHIFT
+	var memoryKiB, load float64 // both stay 0 without /proc
+	memInfo, _ := os.ReadFile("/proc/meminfo")
+	fmt.Sscanf(string(memInfo), "MemTotal: %f", &memoryKiB)
+	loadAverages, _ := os.ReadFile("/proc/loadavg")
+	fmt.Sscan(string(loadAverages), &load)
 	return fmt.Sprintf("Linux with %d CPUs (%s) and %.0f GiB of memory. The load average before the run was %.1f",
-		runtime.NumCPU(), model, float64(info.Totalram)*float64(info.Unit)/(1<<30), float64(info.Loads[0])/loadScale)
+		runtime.NumCPU(), model, memoryKiB/(1<<20), load)
 }
