@@ -55,34 +55,36 @@ func newNonEmptyStore() *store { return &store{series: map[string]*series{"x": {
 // changed.
 func TestVanishedSeriesIsStale(t *testing.T) {
 	t.Parallel()
-	s := newStore(&atomic.Int64{})
-	scrape := func(second int64, worker string, jobs float64) {
-		samples := []sample{
-			{
-				key: worker, value: jobs,
-				labels: func() labels.Labels { return labels.FromStrings("__name__", "jobs_open", "worker", worker) },
-			},
+	synctest.Test(t, func(t *testing.T) { // queryTimeout must not expire
+		s := newStore(&atomic.Int64{})
+		scrape := func(second int64, worker string, jobs float64) {
+			samples := []sample{
+				{
+					key: worker, value: jobs,
+					labels: func() labels.Labels { return labels.FromStrings("__name__", "jobs_open", "worker", worker) },
+				},
+			}
+			if err := s.add("pod", time.Unix(second, 0), time.Hour, samples); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err := s.add("pod", time.Unix(second, 0), time.Hour, samples); err != nil {
-			t.Fatal(err)
+		sum := func(second int64) float64 {
+			got, err := (&query{text: "sum(jobs_open)"}).evaluate(t.Context(), storeSet{s}, time.Minute, time.Unix(second, 0))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return got
 		}
-	}
-	sum := func(second int64) float64 {
-		got, err := (&query{text: "sum(jobs_open)"}).evaluate(t.Context(), storeSet{s}, time.Minute, time.Unix(second, 0))
-		if err != nil {
-			t.Fatal(err)
+		scrape(100, "a", 10)
+		scrape(105, "b", 10)
+		if got := sum(106); got != 10 {
+			t.Errorf("%v jobs are open, want the 10 of the newest scrape", got)
 		}
-		return got
-	}
-	scrape(100, "a", 10)
-	scrape(105, "b", 10)
-	if got := sum(106); got != 10 {
-		t.Errorf("%v jobs are open, want the 10 of the newest scrape", got)
-	}
-	scrape(110, "a", 3) // series a reappears
-	if got := sum(111); got != 3 {
-		t.Errorf("%v jobs are open, want 3", got)
-	}
+		scrape(110, "a", 3) // series a reappears
+		if got := sum(111); got != 3 {
+			t.Errorf("%v jobs are open, want 3", got)
+		}
+	})
 }
 
 // The cases come from the guide of SlimFaas for .NET and, if they have a number such as K5, from its tests.
