@@ -280,7 +280,8 @@ func (t *Triggers) storeReadings(
 ) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !slices.Equal(f.readings, readings) {
+	hadExpired := time.Now().After(f.readingsExpireAt) // Readings has reported them as unknown since then
+	if hadExpired || !slices.Equal(f.readings, readings) {
 		t.readingsChanged.Store(true)
 	}
 	f.isRefreshing = false
