@@ -108,15 +108,10 @@ func (wq *waitQueue) remove(w *waiter) bool {
 
 // ensureRunning starts the serving goroutine if needed, and makes it check the queue now.
 func (wq *waitQueue) ensureRunning() {
-	wq.mu.Lock()
-	mustStart := !wq.isGoroutineRunning
-	wq.isGoroutineRunning = true
-	wq.mu.Unlock()
-	if mustStart && !wq.waker.startServing(wq) {
-		wq.mu.Lock()
-		wq.isGoroutineRunning = false
-		wq.mu.Unlock()
-		return
+	wq.mu.Lock() // held during the attempt, or Waker.Run could rely on one that then fails
+	defer wq.mu.Unlock()
+	if !wq.isGoroutineRunning {
+		wq.isGoroutineRunning = wq.waker.startServing(wq)
 	}
 	wq.recheck.Send()
 }
