@@ -23,7 +23,7 @@ import (
 var requestPath = []string{
 	"shared/httpserver", "shared/util/socket", "edge/internal/proxy", "edge/internal/synccall", "edge/internal/replica",
 	"edge/internal/wake", "edge/internal/limit", "edge/internal/ports", "edge/internal/route/validate",
-	"edge/internal/proxy/deadpeer", "edge/internal/app/settings.go",
+	"shared/util/rawsocket", "edge/internal/app/settings.go",
 }
 
 // An inventory has the numeric constants of the request path, such as "httpserver.HeaderTimeout", and the edge's
