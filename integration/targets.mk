@@ -125,7 +125,7 @@ timing: build $(BASE_BIN) ## test latency and memory limits without the race det
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
 # A rolling upgrade from this commit must work. CHANGELOG.md names it too.
-LAST_RELEASE := 1c472de12
+LAST_RELEASE := b51776335
 ifdef BASE
 upgrade: build $(BASE_BIN)
 	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) \
