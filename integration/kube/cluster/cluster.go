@@ -48,7 +48,7 @@ type Options struct {
 	Cache string
 	// Source is the directory of the Go modules from which the Kubernetes components are built.
 	Source string
-	// Prebuilt, if not empty, is a directory with etcd, coredns, kubelet and the kube-* programs. They are used
+	// Prebuilt, if not empty, is a directory with coredns, kubelet and the kube-* programs. They are used
 	// instead of the builds from Source.
 	Prebuilt string
 	// Nodes is the number of real nodes, named node1 and so on; 0 means 1. The control plane runs on node1.

@@ -34,7 +34,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	}
 	cacheKey := sum[:16]
 	if c.Prebuilt != "" {
-		cacheKey += fmt.Sprintf("-%.8x", sha256.Sum256([]byte(c.Prebuilt)))
+		cacheKey += fmt.Sprintf("-%.8x", sha256.Sum256([]byte("all but etcd: "+c.Prebuilt)))
 	}
 	cacheDir := filepath.Join(c.Cache, cacheKey)
 	if err := os.MkdirAll(cacheDir, 0o755); err != nil { // nothing in the cache is secret
@@ -57,6 +57,8 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		{policyEnforcer, policyEnforcer, ".", "-s -w"},
 		// kwok (Kubernetes WithOut Kubelet) simulates nodes. It is built only if c.Kwok is set.
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
+		// The API server serves streaming lists only on etcd 3.4.31, 3.5.13 or later, which conda-forge lacks.
+		{"etcd", "kubeall", "go.etcd.io/etcd/server/v3", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
 			"-s -w -X " + versionPackage + ".gitVersion=v" + kubernetesVersion, versionPackage + ".gitMajor=1",
 			versionPackage + ".gitMinor=" + kubernetesMinor,
@@ -70,7 +72,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		if component.name == policyEnforcer && !c.NetworkPolicies {
 			continue
 		}
-		if component.name == "kubeall" && c.Prebuilt != "" {
+		if (component.name == "kubeall" && c.Prebuilt != "") || (component.name == "etcd" && c.Prebuilt == "") {
 			continue
 		}
 		binary := filepath.Join(cacheDir, component.name)
@@ -100,12 +102,14 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	return cacheDir, nil
 }
 
-// linkPrebuilt links the programs in prebuiltDir into cacheDir, under the names that their source builds have.
+// linkPrebuilt links the programs in prebuiltDir, apart from etcd, into cacheDir under the names that their source
+// builds have.
 func linkPrebuilt(prebuiltDir, cacheDir string) error {
 	programs := map[string]string{"dns": "coredns"}
 	for _, name := range kubeallComponents {
 		programs[name] = name
 	}
+	delete(programs, "etcd")
 	for name, program := range programs {
 		target, err := filepath.Abs(filepath.Join(prebuiltDir, program))
 		if err == nil {

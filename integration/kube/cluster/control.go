@@ -26,11 +26,6 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
 		"--initial-cluster=e=http://127.0.0.1:2380",
 	}
-	if c.Prebuilt != "" {
-		// The API server cannot ask an etcd older than 3.4.31 for its revision. Without frequent notifications, a
-		// watch that starts at the newest revision fails with "Too large resource version".
-		etcdFlags = append(etcdFlags, "--experimental-watch-progress-notify-interval=200ms")
-	}
 	if err := c.startComponent("etcd", c.binaryPath("etcd"), etcdFlags...); err != nil {
 		return err
 	}
@@ -83,15 +78,10 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 
 // StartAPIServer starts the API server, or restarts it after StopComponent, and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
-	featureGates := featureGatesFlag
-	if c.Prebuilt != "" && c.Kwok {
-		// With an etcd older than 3.4.31, streaming lists fail. kwok then sees pods only when it lists them again.
-		featureGates += ",WatchList=false"
-	}
 	if err := c.startComponent("apiserver", c.binaryPath("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
 		"--bind-address="+HostIP, "--advertise-address="+HostIP, "--secure-port=6443",
 		"--service-cluster-ip-range="+serviceCIDR,
-		featureGates, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
+		featureGatesFlag, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
 		"--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
 		"--tls-cert-file="+c.pkiPath("apiserver.crt"), "--tls-private-key-file="+c.pkiPath("apiserver.key"),
 		"--kubelet-client-certificate="+c.pkiPath("kubelet-client.crt"),

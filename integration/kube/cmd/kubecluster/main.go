@@ -44,7 +44,7 @@ func run(ctx context.Context) (err error) {
 		"directory of the built components")
 	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
 	flag.StringVar(&options.Prebuilt, "prebuilt", "",
-		"directory with etcd, coredns, kubelet and kube-*, to use instead of building them")
+		"directory with coredns, kubelet and kube-*, to use instead of building them")
 	flag.IntVar(&options.Nodes, "nodes", 1, "number of real nodes")
 	flag.BoolVar(&options.NetworkPolicies, "network-policies", false, "enforce NetworkPolicies")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
