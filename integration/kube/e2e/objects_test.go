@@ -69,6 +69,42 @@ spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9
 	}
 }
 
+// TestSidecarPortSurvivesAScalerRestart checks that calls never bypass a login proxy. A scaler that starts gets the pod
+// in a streaming list, and not as a change.
+func TestSidecarPortSurvivesAScalerRestart(t *testing.T) {
+	requireCluster(t)
+	ensureInstalled(t)
+	const streamingList = "/api/v1/namespaces?watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan" +
+		"&allowWatchBookmarks=true&timeoutSeconds=2"
+	if events := kubectl(t, "get", "--raw", streamingList); !strings.Contains(events, "k8s.io/initial-events-end") {
+		t.Fatalf("a streaming list has no end, so the cluster does not serve them: %s", events)
+	}
+	const sidecar = `      initContainers:
+        - {name: login, image: "slimfaas/pause:1", restartPolicy: Always, ports: [{name: login, containerPort: 4180}]}
+      containers:
+`
+	applyManifest(t, strings.Replace(functionManifest("Deployment", "wiki", "ReplicasMin", "1"), "      containers:\n", sidecar, 1)+`---
+apiVersion: v1
+kind: Service
+metadata: {name: wiki}
+spec: {selector: {app: wiki}, ports: [{name: web, port: 80, targetPort: login}]}
+`)
+	t.Cleanup(func() { kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/wiki", "service/wiki") })
+	awaitSidecarPort := func(when string) {
+		eventually(t, time.Minute, "calls go to the sidecar "+when, func() error {
+			if out := edgeExplainOutput(t, "wiki"); !strings.Contains(out, "4180 (port web of Service wiki)") {
+				return fmt.Errorf("%w: %s", errNotYet, out)
+			}
+			return nil
+		})
+	}
+	waitForRollout(t, "deployment/wiki")
+	awaitSidecarPort("at first")
+	kubectl(t, "delete", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=scaler")
+	waitForRollout(t, "deployment/slimfaas-scaler")
+	awaitSidecarPort("after the restart")
+}
+
 // TestInvalidWorkloadsDoNotAffectOthers checks that each invalid workload gets an actionable explanation
 // while a valid one keeps working.
 func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {

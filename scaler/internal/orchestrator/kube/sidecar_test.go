@@ -27,6 +27,9 @@ func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if pod, err = podinfo.Trim(pod); err != nil { // as in a streaming list
+		t.Fatal(err)
+	}
 	s := servicePort{name: "web", port: testServicePort("", 80, "proxy")}
 	if got, _ := s.resolveTargetPort(pod.(*corev1.Pod)); got != 4180 {
 		t.Errorf("calls go to port %d, and kube-proxy sends them to 4180", got)

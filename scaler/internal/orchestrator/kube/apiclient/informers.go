@@ -34,7 +34,8 @@ func (i *Informers) ListCount() uint64 { return i.listCount.Load() }
 type InformerSpec struct {
 	ResourceClient
 	ExampleObject runtime.Object
-	Trim          cache.TransformFunc
+	// Trim must not change its own result, because an informer applies it twice to the objects of a streaming list.
+	Trim cache.TransformFunc
 }
 
 // Start starts an informer that runs until ctx is done. put and remove are called from a single

@@ -44,6 +44,7 @@ func Trim(object any) (any, error) {
 		if c.ReadinessProbe != nil || c.StartupProbe != nil || (IsSidecar(c) && len(c.Ports) > 0) {
 			sidecars = append(sidecars, corev1.Container{
 				Name:           c.Name,
+				RestartPolicy:  c.RestartPolicy,
 				Ports:          c.Ports,
 				ReadinessProbe: c.ReadinessProbe,
 				StartupProbe:   c.StartupProbe,
@@ -63,6 +64,7 @@ func Trim(object any) (any, error) {
 		Reason:                p.Status.Reason,
 		Message:               p.Status.Message,
 		PodIPs:                p.Status.PodIPs,
+		HostIPs:               p.Status.HostIPs,
 		Conditions:            trimPodConditions(p.Status.Conditions),
 		ContainerStatuses:     trimContainerStatuses(p.Status.ContainerStatuses),
 		InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
