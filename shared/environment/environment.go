@@ -5,14 +5,15 @@
 // caller is an outside caller, whose namespace is "". A namespace selects among namesakes, and grants nothing.
 //
 // The price is that the meaning of a short name depends on the caller's address, which Kubernetes reports only after a
-// pod has started, so edges hold unknown callers meanwhile. A header cannot replace the address, because a front end
-// passes on the headers of its visitors.
+// pod has started, so edges hold unknown callers meanwhile, and refuse them if that takes too long. A header cannot
+// replace the address, because a front end passes on the headers of its visitors.
 package environment
 
 import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,14 +25,20 @@ const (
 	RulesRecord = "job//namespaces"
 	// RecordPrefix, followed by its namespace, names the record that lists the pods of an environment.
 	RecordPrefix = "job//environment/"
+	// AddressesRecord names the record that holds the wire.OutsideAddresses.
+	AddressesRecord = "job//outside-addresses"
 )
+
+// NewPodTimeout is how long after a pod was scheduled edges refuse the short names of callers that may be that pod.
+// One that still has no address then is probably stuck before its start.
+const NewPodTimeout = 5 * time.Minute
 
 // Rules holds what Resolve must know about an installation. With the zero value, a short name means the same in every
 // namespace, as with one watched namespace or with namespaces that trust each other.
 type Rules struct {
 	// AreApart is true if several namespaces are watched, and they do not trust each other.
 	AreApart bool
-	// Own is the namespace in which SlimFaas runs, and Default the one that outside callers prefer. It is Own if empty.
+	// Own is the namespace in which SlimFaas runs. Default is the one that outside callers mean, or empty if none is set.
 	Own, Default string
 	// OwnIsEnvironment is true if Own has an annotated workload or CronJob.
 	OwnIsEnvironment bool
@@ -70,6 +77,15 @@ func (r Rules) Shared() string {
 	return r.Own
 }
 
+// IsOpenToOutside reports whether an outside caller's short name can mean a namespace. If a default one is set, a name
+// that is missing there, even for a moment, must not move to another environment.
+func (r Rules) IsOpenToOutside(namespace string) bool {
+	if _, isPreview := slices.BinarySearch(r.Previews, namespace); isPreview {
+		return false
+	}
+	return !r.AreApart || r.Default == "" || namespace == r.Default || namespace == r.Own
+}
+
 // A Kind says how a name is used.
 type Kind uint8
 
@@ -97,10 +113,7 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	default:
 		return "", nil
 	}
-	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool {
-		_, isPreview := slices.BinarySearch(r.Previews, ns)
-		return isPreview
-	})
+	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool { return !r.IsOpenToOutside(ns) })
 	slices.Sort(eligible)
 	eligible = slices.Compact(eligible)
 	if kind == Published && len(eligible) > 1 {

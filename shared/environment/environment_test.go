@@ -31,7 +31,11 @@ func TestResolve(t *testing.T) {
 		{"a shared job's run publishes to no environment", shared, Published, "system", "prod", ""},
 		{"outside, the default", withDefault, Called, "", "staging prod system", "prod"},
 		{"outside, SlimFaas's own unless set", inProduction, Published, "", "staging prod", "prod"},
-		{"outside, the only one", withDefault, Called, "", "staging staging", "staging"},
+		{"outside, the only one", shared, Called, "", "staging staging", "staging"},
+		{"outside, no other than the default", withDefault, Called, "", "staging", ""},
+		{"outside, nothing is ambiguous with a default", withDefault, Published, "", "staging blog", ""},
+		{"outside, a shared worker while the default has none", withDefault, Published, "", "staging system", "system"},
+		{"a shared job's run reaches no other than the default", withDefault, Called, "system", "staging", ""},
 		{"outside, several", shared, Called, "", "staging prod staging", "prod staging"},
 		{"outside, not what a deleted namespace has left", shared, Published, "", "deleted prod", "prod"},
 		{"outside, a deleted namespace that may return", shared, Published, "", "deleted", "deleted"},
@@ -76,6 +80,9 @@ func TestShortNamesReachNoOtherEnvironment(t *testing.T) {
 		got, _ := rules.Resolve(kind, "", candidates)
 		if slices.Contains(rules.Previews, got) || (got != "" && !slices.Contains(candidates, got)) {
 			t.Fatalf("%+v: Resolve(%d, outside, %q) = %q, want a candidate that is no preview", rules, kind, candidates, got)
+		}
+		if got != "" && got != rules.Default && got != rules.Own {
+			t.Fatalf("%+v: Resolve(%d, outside, %q) = %q, want the default or SlimFaas's own", rules, kind, candidates, got)
 		}
 	}
 }

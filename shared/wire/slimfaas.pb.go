@@ -6882,8 +6882,10 @@ type FunctionRecord struct {
 	VacantHosts []string `protobuf:"bytes,157,rep,name=vacant_hosts,json=vacantHosts,proto3" json:"vacant_hosts,omitempty"`
 	// namespace_rules is set only in the record named environment.RulesRecord.
 	NamespaceRules *NamespaceRules `protobuf:"bytes,158,opt,name=namespace_rules,json=namespaceRules,proto3" json:"namespace_rules,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// outside_addresses is set only in the record named environment.AddressesRecord.
+	OutsideAddresses *OutsideAddresses `protobuf:"bytes,180,opt,name=outside_addresses,json=outsideAddresses,proto3" json:"outside_addresses,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FunctionRecord) Reset() {
@@ -7217,6 +7219,75 @@ func (x *FunctionRecord) GetNamespaceRules() *NamespaceRules {
 	return nil
 }
 
+func (x *FunctionRecord) GetOutsideAddresses() *OutsideAddresses {
+	if x != nil {
+		return x.OutsideAddresses
+	}
+	return nil
+}
+
+// OutsideAddresses helps an edge to tell outside callers from a pod whose address is late. It is empty while there is
+// no such pod. An address has 4 or 16 bytes, and each list is sorted as byte strings.
+type OutsideAddresses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Known         [][]byte               `protobuf:"bytes,1,rep,name=known,proto3" json:"known,omitempty"`                                         // of nodes, and of running pods that belong to no environment
+	Released      [][]byte               `protobuf:"bytes,2,rep,name=released,proto3" json:"released,omitempty"`                                   // of pods that have ended, so that a new pod may have them
+	CoversAllPods bool                   `protobuf:"varint,3,opt,name=covers_all_pods,json=coversAllPods,proto3" json:"covers_all_pods,omitempty"` // the lists are filled, and every namespace is watched
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutsideAddresses) Reset() {
+	*x = OutsideAddresses{}
+	mi := &file_slimfaas_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutsideAddresses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutsideAddresses) ProtoMessage() {}
+
+func (x *OutsideAddresses) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutsideAddresses.ProtoReflect.Descriptor instead.
+func (*OutsideAddresses) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *OutsideAddresses) GetKnown() [][]byte {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+func (x *OutsideAddresses) GetReleased() [][]byte {
+	if x != nil {
+		return x.Released
+	}
+	return nil
+}
+
+func (x *OutsideAddresses) GetCoversAllPods() bool {
+	if x != nil {
+		return x.CoversAllPods
+	}
+	return false
+}
+
 // NamespaceRules is the form of environment.Rules in the function table.
 type NamespaceRules struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -7231,7 +7302,7 @@ type NamespaceRules struct {
 
 func (x *NamespaceRules) Reset() {
 	*x = NamespaceRules{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7243,7 +7314,7 @@ func (x *NamespaceRules) String() string {
 func (*NamespaceRules) ProtoMessage() {}
 
 func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7256,7 +7327,7 @@ func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRules.ProtoReflect.Descriptor instead.
 func (*NamespaceRules) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NamespaceRules) GetDefaultNamespace() string {
@@ -7306,7 +7377,7 @@ type FailedStart struct {
 
 func (x *FailedStart) Reset() {
 	*x = FailedStart{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7389,7 @@ func (x *FailedStart) String() string {
 func (*FailedStart) ProtoMessage() {}
 
 func (x *FailedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7402,7 @@ func (x *FailedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
 func (*FailedStart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FailedStart) GetCause() string {
@@ -7368,7 +7439,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7380,7 +7451,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7393,7 +7464,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7444,7 +7515,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7527,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7540,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7542,7 +7613,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7625,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7638,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7645,7 +7716,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7657,7 +7728,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7670,7 +7741,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Replica) GetName() string {
@@ -7834,7 +7905,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +7917,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +7930,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7895,7 +7966,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7907,7 +7978,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7920,7 +7991,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7948,7 +8019,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7960,7 +8031,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7973,7 +8044,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -8003,7 +8074,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8086,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8099,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -8088,7 +8159,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8171,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8184,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8197,7 +8268,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8280,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8293,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8248,7 +8319,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8331,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8344,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8294,7 +8365,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8306,7 +8377,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8319,7 +8390,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8356,7 +8427,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8368,7 +8439,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8381,7 +8452,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8418,7 +8489,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8430,7 +8501,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8443,7 +8514,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8480,7 +8551,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8492,7 +8563,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8505,7 +8576,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8551,7 +8622,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8563,7 +8634,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8576,7 +8647,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8655,7 +8726,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8667,7 +8738,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8680,7 +8751,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8715,7 +8786,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8727,7 +8798,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8740,7 +8811,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8811,7 +8882,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8823,7 +8894,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8836,7 +8907,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -9015,7 +9086,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9027,7 +9098,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9040,7 +9111,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -9095,7 +9166,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9178,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9191,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9150,7 +9221,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9162,7 +9233,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9175,7 +9246,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9214,7 +9285,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9226,7 +9297,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9239,7 +9310,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9350,7 +9421,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9362,7 +9433,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9375,7 +9446,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9424,7 +9495,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9436,7 +9507,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9449,7 +9520,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9486,7 +9557,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9498,7 +9569,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9511,7 +9582,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Client) GetFunction() string {
@@ -9552,7 +9623,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9564,7 +9635,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9577,7 +9648,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9626,7 +9697,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9638,7 +9709,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9651,7 +9722,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9778,7 +9849,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9790,7 +9861,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9803,7 +9874,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9958,7 +10029,7 @@ type NameInNamespaces struct {
 
 func (x *NameInNamespaces) Reset() {
 	*x = NameInNamespaces{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9970,7 +10041,7 @@ func (x *NameInNamespaces) String() string {
 func (*NameInNamespaces) ProtoMessage() {}
 
 func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9983,7 +10054,7 @@ func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameInNamespaces.ProtoReflect.Descriptor instead.
 func (*NameInNamespaces) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *NameInNamespaces) GetNoun() string {
@@ -10022,7 +10093,7 @@ type LimitReport struct {
 
 func (x *LimitReport) Reset() {
 	*x = LimitReport{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10105,7 @@ func (x *LimitReport) String() string {
 func (*LimitReport) ProtoMessage() {}
 
 func (x *LimitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10118,7 @@ func (x *LimitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReport.ProtoReflect.Descriptor instead.
 func (*LimitReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LimitReport) GetLimit() QueueLimit {
@@ -10105,7 +10176,7 @@ type ScheduleReport struct {
 
 func (x *ScheduleReport) Reset() {
 	*x = ScheduleReport{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10117,7 +10188,7 @@ func (x *ScheduleReport) String() string {
 func (*ScheduleReport) ProtoMessage() {}
 
 func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10130,7 +10201,7 @@ func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleReport.ProtoReflect.Descriptor instead.
 func (*ScheduleReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ScheduleReport) GetCount() uint32 {
@@ -10177,7 +10248,7 @@ type ScheduleFailure struct {
 
 func (x *ScheduleFailure) Reset() {
 	*x = ScheduleFailure{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10189,7 +10260,7 @@ func (x *ScheduleFailure) String() string {
 func (*ScheduleFailure) ProtoMessage() {}
 
 func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10202,7 +10273,7 @@ func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleFailure.ProtoReflect.Descriptor instead.
 func (*ScheduleFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ScheduleFailure) GetJob() string {
@@ -10265,7 +10336,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10277,7 +10348,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10290,7 +10361,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -10321,7 +10392,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10333,7 +10404,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10346,7 +10417,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -10398,7 +10469,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10410,7 +10481,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10423,7 +10494,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -10494,7 +10565,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10506,7 +10577,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10519,7 +10590,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10668,7 +10739,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10680,7 +10751,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10693,7 +10764,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -10737,7 +10808,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10749,7 +10820,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10762,7 +10833,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -10803,7 +10874,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10815,7 +10886,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10828,7 +10899,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -10849,7 +10920,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10861,7 +10932,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10874,7 +10945,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -10902,7 +10973,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10914,7 +10985,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10927,7 +10998,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10999,7 +11070,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11011,7 +11082,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11024,7 +11095,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -11064,7 +11135,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11076,7 +11147,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11089,7 +11160,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -11148,7 +11219,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11160,7 +11231,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11173,7 +11244,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -11221,7 +11292,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11233,7 +11304,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11246,7 +11317,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -11305,7 +11376,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11317,7 +11388,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11330,7 +11401,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -11382,7 +11453,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11394,7 +11465,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11407,7 +11478,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -11447,7 +11518,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11459,7 +11530,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11472,7 +11543,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -12005,7 +12076,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x8c\r\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd9\r\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12053,7 +12124,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"stopped_by\x18\x9b\x01 \x01(\tR\tstoppedBy\x12,\n" +
 	"\x12stopped_at_unix_ms\x18\x9c\x01 \x01(\x03R\x0fstoppedAtUnixMs\x12\"\n" +
 	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\x12E\n" +
-	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\"\xca\x01\n" +
+	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\x12K\n" +
+	"\x11outside_addresses\x18\xb4\x01 \x01(\v2\x1d.slimfaas.v1.OutsideAddressesR\x10outsideAddresses\"l\n" +
+	"\x10OutsideAddresses\x12\x14\n" +
+	"\x05known\x18\x01 \x03(\fR\x05known\x12\x1a\n" +
+	"\breleased\x18\x02 \x03(\fR\breleased\x12&\n" +
+	"\x0fcovers_all_pods\x18\x03 \x01(\bR\rcoversAllPods\"\xca\x01\n" +
 	"\x0eNamespaceRules\x12+\n" +
 	"\x11default_namespace\x18\x01 \x01(\tR\x10defaultNamespace\x12,\n" +
 	"\x12own_is_environment\x18\x02 \x01(\bR\x10ownIsEnvironment\x12\x1a\n" +
@@ -12580,7 +12656,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(QueueLimit)(0),              // 1: slimfaas.v1.QueueLimit
@@ -12678,66 +12754,67 @@ var file_slimfaas_proto_goTypes = []any{
 	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
 	(*Version)(nil),              // 94: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
-	(*NamespaceRules)(nil),       // 96: slimfaas.v1.NamespaceRules
-	(*FailedStart)(nil),          // 97: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 98: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 99: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 100: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 101: slimfaas.v1.Replica
-	(*Identity)(nil),             // 102: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 103: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 104: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 105: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 106: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 107: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 108: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 109: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 110: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 111: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 112: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 113: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 114: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 115: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 116: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 117: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 118: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 119: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 120: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 121: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 122: slimfaas.v1.Attempts
-	(*Client)(nil),               // 123: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 124: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 125: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 126: slimfaas.v1.DemandReport
-	(*NameInNamespaces)(nil),     // 127: slimfaas.v1.NameInNamespaces
-	(*LimitReport)(nil),          // 128: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 129: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 130: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 131: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 132: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 133: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 134: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 135: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 136: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 137: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 138: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 139: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 140: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 141: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 142: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 143: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 144: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 145: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 146: slimfaas.v1.EventResult
-	nil,                          // 147: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 148: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 149: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 150: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 151: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 152: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 153: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 154: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 155: slimfaas.v1.ReadFileRequest
+	(*OutsideAddresses)(nil),     // 96: slimfaas.v1.OutsideAddresses
+	(*NamespaceRules)(nil),       // 97: slimfaas.v1.NamespaceRules
+	(*FailedStart)(nil),          // 98: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 99: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 100: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 101: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 102: slimfaas.v1.Replica
+	(*Identity)(nil),             // 103: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 104: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 105: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 106: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 107: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 108: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 109: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 110: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 111: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 112: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 113: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 114: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 115: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 116: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 117: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 118: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 119: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 120: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 121: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 122: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 123: slimfaas.v1.Attempts
+	(*Client)(nil),               // 124: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 125: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 126: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 127: slimfaas.v1.DemandReport
+	(*NameInNamespaces)(nil),     // 128: slimfaas.v1.NameInNamespaces
+	(*LimitReport)(nil),          // 129: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 130: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 131: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 132: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 133: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 134: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 135: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 136: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 137: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 138: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 139: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 140: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 141: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 142: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 143: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 144: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 145: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 146: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 147: slimfaas.v1.EventResult
+	nil,                          // 148: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 149: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 150: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 151: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 152: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 153: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 154: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 155: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 156: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -12754,15 +12831,15 @@ var file_slimfaas_proto_depIdxs = []int32{
 	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	150, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	151, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	151, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	152, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	151, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	150, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
+	152, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	151, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
 	20,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 20: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	42,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	152, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	153, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 23: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 24: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 25: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -12799,7 +12876,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	64,  // 56: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
 	65,  // 57: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	66,  // 58: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	147, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	148, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
 	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
 	80,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
@@ -12808,9 +12885,9 @@ var file_slimfaas_proto_depIdxs = []int32{
 	74,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
 	77,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
 	79,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	100, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	123, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	148, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	101, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	124, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	149, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
 	71,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
 	7,   // 72: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
 	75,  // 73: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
@@ -12821,111 +12898,112 @@ var file_slimfaas_proto_depIdxs = []int32{
 	92,  // 78: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
 	93,  // 79: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
 	94,  // 80: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	101, // 81: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	102, // 81: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	76,  // 82: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
 	9,   // 83: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	99,  // 84: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	102, // 85: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	100, // 86: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	98,  // 87: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	97,  // 88: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	96,  // 89: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	10,  // 90: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	105, // 91: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	105, // 92: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	104, // 93: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 94: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 95: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	102, // 96: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	103, // 97: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 98: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	149, // 99: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 100: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	107, // 101: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	94,  // 102: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	106, // 103: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 104: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	101, // 105: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 106: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 107: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	116, // 108: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	114, // 109: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	115, // 110: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	115, // 111: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	125, // 112: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	124, // 113: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	124, // 114: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	118, // 115: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	117, // 116: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	120, // 117: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 118: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	123, // 119: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 120: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	134, // 121: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 122: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	133, // 123: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	153, // 124: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	132, // 125: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	131, // 126: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	129, // 127: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	128, // 128: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	127, // 129: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	127, // 130: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 131: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 132: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	130, // 133: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	130, // 134: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 135: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	136, // 136: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	135, // 137: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 138: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	140, // 139: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 140: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	154, // 141: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	144, // 142: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	146, // 143: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 144: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 145: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 146: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 147: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 148: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 149: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 150: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	67,  // 151: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 152: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 153: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	150, // 154: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	155, // 155: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	108, // 156: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 157: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 158: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 159: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 160: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 161: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 162: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 163: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 164: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 165: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 166: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 167: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 168: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	126, // 169: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 170: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 171: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	152, // 172: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 173: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	109, // 174: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 175: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 176: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 177: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 178: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 179: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 180: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	163, // [163:181] is the sub-list for method output_type
-	145, // [145:163] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	100, // 84: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	103, // 85: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	101, // 86: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	99,  // 87: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	98,  // 88: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	97,  // 89: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	96,  // 90: slimfaas.v1.FunctionRecord.outside_addresses:type_name -> slimfaas.v1.OutsideAddresses
+	10,  // 91: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	106, // 92: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	106, // 93: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	105, // 94: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 95: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 96: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	103, // 97: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	104, // 98: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 99: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	150, // 100: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	94,  // 101: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	108, // 102: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	94,  // 103: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	107, // 104: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	95,  // 105: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	102, // 106: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	95,  // 107: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	94,  // 108: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	117, // 109: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	115, // 110: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	116, // 111: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	116, // 112: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	126, // 113: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	125, // 114: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	125, // 115: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	119, // 116: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	118, // 117: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	121, // 118: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 119: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	124, // 120: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	94,  // 121: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	135, // 122: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	80,  // 123: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	134, // 124: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	154, // 125: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	133, // 126: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	132, // 127: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	130, // 128: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	129, // 129: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	128, // 130: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	128, // 131: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 132: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 133: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	131, // 134: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	131, // 135: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 136: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	137, // 137: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	136, // 138: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 139: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	141, // 140: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 141: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	155, // 142: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	145, // 143: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	147, // 144: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 145: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 146: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 147: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 148: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 149: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 150: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 151: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 152: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 153: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 154: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	151, // 155: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	156, // 156: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	109, // 157: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	81,  // 158: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	84,  // 159: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	85,  // 160: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	86,  // 161: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	88,  // 162: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	90,  // 163: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 164: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 165: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 166: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 167: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 168: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 169: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	127, // 170: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 171: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 172: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	153, // 173: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 174: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	110, // 175: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	82,  // 176: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	87,  // 177: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 178: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	87,  // 179: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 180: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	91,  // 181: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	164, // [164:182] is the sub-list for method output_type
+	146, // [146:164] is the sub-list for method input_type
+	146, // [146:146] is the sub-list for extension type_name
+	146, // [146:146] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12977,17 +13055,17 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[84].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[125].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[85].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[126].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[132].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[127].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[133].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   136,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -8,8 +8,8 @@ imagePullSecrets: []
 # The namespaces whose workloads can be functions: [shop, blog], or ["*"] for all. Empty: the release's namespace.
 # The chart grants the scaler its permissions there, so the namespaces must exist.
 watchNamespaces: []
-# With several namespaces, the one that an outside caller's short name of an event, stream, job or worker means, such as
-# production. Empty: the release's namespace.
+# With several namespaces, the one that an outside caller's short name means, such as production. Such a name then
+# reaches no other namespace, apart from the release's.
 defaultNamespace: ""
 
 # These apply to all pods, including the Jobs. edge, queue and scaler have the same values: their labels and annotations are

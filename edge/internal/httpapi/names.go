@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -61,6 +63,9 @@ func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestI
 	if !a.Functions.NamespaceRules().AreApart {
 		return true
 	}
+	if !info.Caller.ViaTrustedProxy {
+		a.Functions.NoteCaller(info.Caller.Addr)
+	}
 	match := a.matchName(&info.Route, r.Method, &info.Caller)
 	differsIn := func(namespace string) bool {
 		f, _ := a.Functions.ResolveShortName(info.SentName(), namespace, replica.Any)
@@ -69,7 +74,13 @@ func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestI
 		}
 		return f.Name() != match.name
 	}
-	if match.isShort && a.AwaitEnvironment(r, info, differsIn) {
+	var hasWaited bool
+	if match.isShort {
+		if hasWaited, ok = a.AwaitEnvironment(w, r, info, differsIn); !ok {
+			return false
+		}
+	}
+	if hasWaited {
 		if r.Context().Err() != nil { // the event loop cannot wait, and passes the request on
 			RefuseFunctionTableNotSynced(w)
 			return false
@@ -90,19 +101,70 @@ func RefuseAmbiguous(w http.ResponseWriter, detail string) {
 }
 
 // AwaitEnvironment waits, once for each request, while the sender of a short name may be a new pod whose address is not
-// known yet. It reports whether it has waited. differsIn reports whether the name means something else to the pods of
-// an environment than to outside callers.
-func (a *API) AwaitEnvironment(r *http.Request, info *RequestInfo, differsIn func(namespace string) bool) bool {
+// known yet. differsIn reports whether the name means something else to the pods of an environment than to outside
+// callers. If the sender may still be such a pod afterwards, ok is false, and it has written the error response.
+func (a *API) AwaitEnvironment(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, differsIn func(namespace string) bool,
+) (hasWaited, ok bool) {
 	caller := &info.Caller
 	if !a.Functions.AwaitsPods() || info.hasAwaitedEnvironment || caller.ViaTrustedProxy ||
 		a.Functions.NamespaceOf(caller.Addr) != "" {
-		return false
+		return false, true
 	}
 	query := replica.NewPodQuery{Addr: caller.Addr, ConnectedAt: httpserver.ConnOpenedAt(r), DiffersIn: differsIn}
 	hasWaited, hasTimedOut := a.addressWaiter.WaitForNewPod(r.Context(), a.Functions, query)
 	info.hasAwaitedEnvironment = hasWaited
 	info.hasAwaitedAddress = info.hasAwaitedAddress || hasTimedOut
-	return hasWaited
+	if r.Header["X-Forwarded-For"] != nil { // nobody sends requests to a pod whose address is still unknown
+		return hasWaited, true
+	}
+	if namespace := a.Functions.FindLatePod(query); namespace != "" {
+		a.refuseLatePod(w, info, namespace)
+		return hasWaited, false
+	}
+	return hasWaited, true
+}
+
+func (a *API) refuseLatePod(w http.ResponseWriter, info *RequestInfo, namespace string) {
+	advice := "Retry in a few seconds."
+	if kind, ok := kindOfName(info.Family); ok {
+		namespaces := slices.Compact([]string{namespace, a.Functions.NamespaceRules().DefaultNamespace()})
+		advice = "Retry in a few seconds, or write the full name, such as " + kind.Forms(info.SentName(), namespaces) + "."
+	}
+	problem.Write(w, problem.Problem{
+		Status:     http.StatusServiceUnavailable,
+		Type:       "urn:slimfaas:unknown-caller",
+		Title:      "Caller's namespace is not known yet",
+		RetryAfter: 5 * time.Second,
+		Detail: "Nothing was done: the caller may be a new pod in the namespace " + namespace +
+			", whose address Kubernetes has not reported yet. " + advice,
+	})
+}
+
+// fullNameAdvice returns the advice for a 404 to a short name while namespaces are apart, or "". The text is the same
+// for what is private and what does not exist.
+func (info *RequestInfo) fullNameAdvice(p problem.Problem) string {
+	if p.Type != problem.TypeNotFound || info == nil || info.api == nil || !info.api.Functions.NamespaceRules().AreApart {
+		return ""
+	}
+	kind, ok := kindOfName(info.Family)
+	name, namespace := kind.Split(info.SentName())
+	if !ok || info.RoutedByHost || name == "" || namespace != "" {
+		return ""
+	}
+	return "To reach another namespace, write the full name: " + kind.Qualify(name, "NAMESPACE") + "."
+}
+
+// kindOfName returns the kind of the name in a family's routes. ok is false if they have no name that a namespace can
+// qualify.
+func kindOfName(family route.Family) (kind environment.Kind, ok bool) {
+	switch family {
+	case route.PublishEvent, route.PublishStream, route.Stream:
+		return environment.Published, true
+	case route.Job, route.JobSchedules:
+		return environment.Called, true
+	}
+	return environment.Called, family.NamesFunction()
 }
 
 // AddressTo addresses a request for an event or stream to a namespace, and decides its route's action again with the

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -26,12 +27,12 @@ func newEnvironmentsFixture(t testing.TB, rules *wire.NamespaceRules) *apitest.F
 	fx.KeepNamespacesApart(rules)
 	public, private := function.Default(), function.Default()
 	private.DefaultVisibility = function.Private
-	for _, name := range []string{"api.prod", "api.pr-1", "api.own", "auth.own", "payout.prod"} {
+	for _, name := range []string{"api.prod", "api.pr-1", "api.own", "auth.own", "payout.prod", "mail.prod", "draft.pr-1"} {
 		fx.AddWorkload(name, public)
 	}
 	fx.AddWorkload("db.prod", private)
 	fx.AddWorkload("db.pr-1", private)
-	for _, name := range []string{"pdf.prod", "pdf.pr-1", "mail.own", "only.prod", "ocr.prod"} {
+	for _, name := range []string{"pdf.prod", "pdf.pr-1", "mail.own", "only.prod", "ocr.prod", "thumbs.pr-1"} {
 		_, namespace, _ := strings.Cut(name, ".")
 		fx.AddWorkers(name, namespace, public)
 	}
@@ -74,7 +75,13 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		{inOwn, apitest.PreviewPod, "db", "404"},
 		{inOwn, apitest.PreviewReplica, "db.prod", "404"},
 		{withDefault, outside, "api", "api.own"},
-		{withDefault, apitest.OutsidePod, "payout", "404"},
+		{withDefault, apitest.OutsidePod, "payout", "payout.prod"},
+		{withDefault, outside, "mail", "mail.own"},
+		{withDefault, outside, "draft", "404"},
+		{withDefault, outside, "thumbs", "404"},
+		{shared, outside, "payout", "404"},
+		{shared, outside, "thumbs", "thumbs.pr-1"},
+		{&wire.NamespaceRules{DefaultNamespace: "pr-1", Previews: []string{"pr-1"}}, outside, "draft", "404"},
 		{shared, apitest.PreviewPod, "PDF", "pdf.pr-1"},
 		{shared, apitest.PreviewPod, "PDF.prod", "pdf.prod"},
 		{shared, apitest.PreviewPod, "only", "404"},
@@ -155,6 +162,82 @@ func TestNewPodWaitsForItsNamespace(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCallerThatMayBeALatePodIsRefused(t *testing.T) {
+	t.Parallel()
+	const caller, wait = apitest.OutsidePod, 5 * time.Second
+	node := []string{"192.168.0.1:1"}
+	for _, c := range []struct {
+		name, function, header string
+		hasCalled              bool // before the pod was scheduled
+		known, released        []string
+		podAge                 time.Duration
+		want                   string
+		wantDelay              time.Duration
+	}{
+		{name: "an unknown caller", want: "503", wantDelay: wait},
+		{name: "the pod has pulled its image for minutes", podAge: 4 * time.Minute, want: "503", wantDelay: wait},
+		{name: "the pod is stuck", podAge: 5 * time.Minute, want: "payout.prod", wantDelay: wait},
+		{name: "a full name", function: "payout.prod", want: "payout.prod"},
+		{name: "a relayed request", header: "X-Forwarded-For: 192.0.2.1", want: "payout.prod", wantDelay: wait},
+		{name: "another proxy header", header: "X-Real-IP: 192.0.2.1", want: "503", wantDelay: wait},
+		{name: "a known pod or node", known: []string{"10.8.0.1:1", caller, "10.9.0.2:1"}, want: "payout.prod"},
+		{name: "an earlier caller", hasCalled: true, known: node, want: "payout.prod"},
+		{name: "an earlier caller, with unwatched namespaces", hasCalled: true, want: "payout.prod", wantDelay: wait},
+		{name: "an ended pod's address", hasCalled: true, known: node, released: []string{caller}, want: "503", wantDelay: wait},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
+			if c.hasCalled {
+				outcomeOf(fx, caller, "/function/api.prod/")
+			}
+			time.Sleep(time.Hour)
+			fx.SetEnvironment("pr-1", true)
+			fx.SetOutsideAddresses(c.known, c.released)
+			time.Sleep(c.podAge)
+			target, header := "/function/"+cmp.Or(c.function, "payout")+"/", cmp.Or(c.header, "A: b")
+			startedAt := time.Now()
+			got := outcomeOf(fx, caller, target, header)
+			if delay := time.Since(startedAt); got != c.want || delay != c.wantDelay {
+				t.Errorf("%s: got %s after %s, want %s after %s", c.name, got, delay, c.want, c.wantDelay)
+			}
+			time.Sleep(20 * time.Second) // the edge no longer waits for this address
+			if got := outcomeOf(fx, caller, target, header); got != c.want {
+				t.Errorf("%s: the next request got %s, want %s", c.name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestLatePodIsToldTheFullNameAndServedOnceItIsKnown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const pod = "10.2.0.7:4000"
+		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
+		fx.SetEnvironment("pr-1", true)
+		fx.SetOutsideAddresses(nil, nil)
+		w := apitest.DoRequest(fx.API.PublicHandler(), pod, http.MethodGet, "/function/web/")
+		if want := "web.pr-1 or web.prod"; !strings.Contains(w.Body.String(), want) || w.Header().Get("Retry-After") == "" {
+			t.Errorf("response = %s with the header %v, want %q and Retry-After", w.Body, w.Header(), want)
+		}
+		fx.SetEnvironment("pr-1", false, pod)
+		if got := outcomeOf(fx, pod, "/function/web/"); got != "web.pr-1" {
+			t.Errorf("the retry reaches %s, want web.pr-1", got)
+		}
+	})
+}
+
+// A scaler of b51776335 does not say which addresses are known, so the edge would refuse every Ingress controller.
+func TestNobodyIsRefusedUnderAScalerThatListsNoAddresses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{})
+		fx.SetEnvironment("pr-1", true)
+		if got := outcomeOf(fx, apitest.OutsidePod, "/function/api/"); got != "api.own" {
+			t.Errorf("the call reaches %s, want api.own", got)
+		}
+	})
 }
 
 func TestEventLoopPassesOnACallerThatMustWait(t *testing.T) {

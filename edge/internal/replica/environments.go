@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/shared/environment"
+	"github.com/slimfaas/slimfaas/shared/util/boundedmap"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -22,7 +26,16 @@ type environmentIndex struct {
 	privateCount, publicCount atomic.Int64
 	// newPods tracks the pods that await their address, by the name of their environment's record.
 	newPods startingCallers
+	// outside is nil until a scaler has published it, which that of b51776335 does not.
+	outside atomic.Pointer[wire.OutsideAddresses]
+
+	callersMu sync.Mutex
+	// firstCalls has the time of the first request from each outside caller whose address could be a pod's.
+	firstCalls boundedmap.Map[netip.Addr, time.Time]
 }
+
+// rememberedCallerCount is how many outside callers are remembered at least.
+const rememberedCallerCount = 8192
 
 type environmentPod struct {
 	namespace      string
@@ -127,17 +140,38 @@ type NewPodQuery struct {
 // AwaitsPods reports whether a pod of any environment awaits its address. It takes no lock.
 func (s *Set) AwaitsPods() bool { return s.environments.newPods.isAwaiting.Load() }
 
-// trackNewPod notes a request, and returns for how much longer its caller may turn out to be a pod.
-func (s *Set) trackNewPod(q NewPodQuery) time.Duration {
-	if !q.Addr.IsValid() || access.IsLocalhost(q.Addr) || !s.environments.couldBePod(q.Addr) ||
-		s.NamespaceOf(q.Addr) != "" {
-		return 0
+// mayBeUnknownPod reports whether addr is neither known to be a pod's, nor known not to be one.
+func (s *Set) mayBeUnknownPod(addr netip.Addr) bool {
+	return addr.IsValid() && !access.IsLocalhost(addr) && s.environments.couldBePod(addr) && s.NamespaceOf(addr) == "" &&
+		!listsAddress(s.environments.outside.Load().GetKnown(), addr)
+}
+
+func listsAddress(sorted [][]byte, addr netip.Addr) bool {
+	if len(sorted) == 0 {
+		return false
 	}
-	return s.environments.newPods.track(time.Now(), unknownCaller{
+	_, found := slices.BinarySearchFunc(sorted, addr.AsSlice(), bytes.Compare)
+	return found
+}
+
+func (q NewPodQuery) caller() unknownCaller {
+	return unknownCaller{
 		addr:         q.Addr,
 		runningSince: q.ConnectedAt,
 		counts:       func(record string) bool { return q.DiffersIn(strings.TrimPrefix(record, environment.RecordPrefix)) },
-	})
+	}
+}
+
+// trackNewPod notes a request, and returns for how much longer its caller may turn out to be a pod.
+func (s *Set) trackNewPod(q NewPodQuery) time.Duration {
+	if !s.mayBeUnknownPod(q.Addr) {
+		return 0
+	}
+	caller := q.caller()
+	if outside := s.environments.outside.Load(); outside.GetCoversAllPods() { // or else an unseen pod may have called
+		caller.runningSince = s.environments.callerSince(q, outside)
+	}
+	return s.environments.newPods.track(time.Now(), caller)
 }
 
 // TrackNewPod notes a request, and answers the query.
@@ -146,4 +180,43 @@ func (s *Set) TrackNewPod(q NewPodQuery) (mayBePod bool) { return s.trackNewPod(
 // WaitForNewPod waits until TrackNewPod would return false, or ctx ends.
 func (s *Set) WaitForNewPod(ctx context.Context, q NewPodQuery) {
 	s.environments.newPods.waitWhile(ctx, func() time.Duration { return s.trackNewPod(q) })
+}
+
+// NoteCaller remembers when an outside caller's address made its first request.
+func (s *Set) NoteCaller(addr netip.Addr) {
+	e := &s.environments
+	if !e.couldBePod(addr) || s.NamespaceOf(addr) != "" {
+		return
+	}
+	e.callersMu.Lock()
+	defer e.callersMu.Unlock()
+	if firstCall, isOld, ok := e.firstCalls.Get(addr); !ok || isOld {
+		e.firstCalls.Size = rememberedCallerCount
+		e.firstCalls.Set(addr, cmp.Or(firstCall, time.Now()))
+	}
+}
+
+// callerSince returns when a caller connected, or when its address first called if that was earlier. Earlier calls do
+// not count if a pod has released the address.
+func (e *environmentIndex) callerSince(q NewPodQuery, outside *wire.OutsideAddresses) time.Time {
+	e.callersMu.Lock()
+	firstCall, _, hasCalled := e.firstCalls.Get(q.Addr)
+	e.callersMu.Unlock()
+	isEarlier := hasCalled && (q.ConnectedAt.IsZero() || firstCall.Before(q.ConnectedAt))
+	if isEarlier && !listsAddress(outside.GetReleased(), q.Addr) {
+		return firstCall
+	}
+	return q.ConnectedAt
+}
+
+// FindLatePod returns the namespace of a pod that the caller may still be after WaitForNewPod, or "".
+func (s *Set) FindLatePod(q NewPodQuery) (namespace string) {
+	outside := s.environments.outside.Load()
+	if outside == nil || !s.mayBeUnknownPod(q.Addr) {
+		return ""
+	}
+	caller := q.caller()
+	caller.runningSince = s.environments.callerSince(q, outside)
+	record := s.environments.newPods.findStartedAfter(time.Now().Add(-environment.NewPodTimeout), caller)
+	return strings.TrimPrefix(record, environment.RecordPrefix)
 }

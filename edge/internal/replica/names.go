@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/environment"
@@ -47,13 +48,11 @@ func (s *Set) GetByFullName(name string) (*Function, bool) {
 // ResolveShortName returns the function that a short name means to a caller in a namespace, which is "" for an outside
 // caller. Of other namespaces' workers, only those count that mayUse accepts. If the name means no function, ambiguous
 // may list the namespaces among which the caller must choose.
+//
+// An outside caller gets a workload of SlimFaas's own namespace first, then workers, and last a workload of the default
+// namespace.
 func (s *Set) ResolveShortName(name, caller string, mayUse func(*Function) bool) (f *Function, ambiguous []string) {
 	rules, workers := s.NamespaceRules(), s.workersByShortName.lookup(strings.ToLower(name))
-	// An outside caller reaches workloads by their short names only in SlimFaas's own namespace.
-	home := caller
-	if caller == "" {
-		home = rules.Own
-	}
 	workerIn := func(namespace string) *Function {
 		for _, f := range workers {
 			if f.Namespace() == namespace {
@@ -62,7 +61,13 @@ func (s *Set) ResolveShortName(name, caller string, mayUse func(*Function) bool)
 		}
 		return nil
 	}
-	if f, ok := s.Get(name + "." + home); ok && !f.HasWorkers() && workerIn(home) == nil {
+	workloadIn := func(namespace string) *Function {
+		if f, ok := s.Get(name + "." + namespace); ok && !f.HasWorkers() && workerIn(namespace) == nil {
+			return f
+		}
+		return nil
+	}
+	if f := workloadIn(cmp.Or(caller, rules.Own)); f != nil {
 		return f, nil
 	}
 	var candidates []string
@@ -72,6 +77,10 @@ func (s *Set) ResolveShortName(name, caller string, mayUse func(*Function) bool)
 		}
 	}
 	namespace, ambiguous := rules.Resolve(environment.Called, caller, candidates)
+	isOutside := caller == "" || caller == rules.Shared()
+	if namespace == "" && isOutside && rules.AreApart && rules.Default != "" && rules.IsOpenToOutside(rules.Default) {
+		return workloadIn(rules.Default), nil
+	}
 	return workerIn(namespace), ambiguous
 }
 

@@ -216,6 +216,8 @@ func (s *Set) applyOtherRecord(rec *wire.FunctionRecord, spec *function.Specific
 		s.vacantHosts.Store(new(rec.GetVacantHosts()))
 	case name == environment.RulesRecord:
 		s.environments.rules.Store(new(environment.RulesOf(rec)))
+	case name == environment.AddressesRecord:
+		s.environments.outside.Store(rec.GetOutsideAddresses())
 	case strings.HasPrefix(name, environment.RecordPrefix):
 		s.environments.apply(time.Now(), rec)
 	default:

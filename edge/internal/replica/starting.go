@@ -219,6 +219,22 @@ func (c *startingCallers) track(now time.Time, caller unknownCaller) time.Durati
 	return 0
 }
 
+// findStartedAfter returns the record of a replica that the caller may be, and that could not run before t, or "". It
+// returns the first such record by name.
+func (c *startingCallers) findStartedAfter(t time.Time, caller unknownCaller) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, record := range slices.Sorted(maps.Keys(c.awaited)) {
+		for _, r := range c.awaited[record] {
+			start := cmp.Or(r.earliestStart, r.listedAt)
+			if start.After(t) && !caller.isOlderThan(start) && caller.counts(record) {
+				return record
+			}
+		}
+	}
+	return ""
+}
+
 // recordRequest notes a request from addr and returns the time of its first one, or zero if too many addresses are
 // tracked. Requests before a replica was listed at listedAt do not count, because it may have taken the address over.
 // c.mu must be held.

@@ -32,6 +32,7 @@ func TestPreviews(t *testing.T) {
 	awaitPreviewResponse(t, "GET /function/api.production/", "", 200, "Hello")
 
 	t.Run("the page", func(t *testing.T) { followPreviewsPage(t, p, ingressPort) })
+	t.Run("late address", testLateAddress)
 	t.Run("recreated", testRecreatedNamespaces)
 	t.Run("without the permission", testPreviewsWithoutPermission)
 	t.Run("many", testManyPreviews)

@@ -78,10 +78,14 @@ func (r *request) subscriberName() string {
 		}
 	})
 	rules := r.Table.NamespaceRules()
-	namespaces = slices.DeleteFunc(append(namespaces, rules.Own), func(namespace string) bool {
+	lacksFunction := func(namespace string) bool {
 		_, exists := r.Table.Get(environment.Called.Qualify(name, namespace))
 		return !exists
-	})
+	}
+	if namespaces = slices.DeleteFunc(namespaces, lacksFunction); len(namespaces) == 1 {
+		return environment.Called.Qualify(name, namespaces[0])
+	}
+	namespaces = slices.DeleteFunc(append(namespaces, rules.Own), lacksFunction)
 	if namespace, _ := rules.Resolve(environment.Published, "", namespaces); namespace != "" {
 		return environment.Called.Qualify(name, namespace)
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -15,5 +16,41 @@ func (t *leaderTerm) syncEnvironments(now time.Time) []*wire.FunctionRecord {
 	}
 	before := t.publishedEnvironments
 	t.publishedEnvironments = lister.Environments()
-	return t.Publisher.SetEnvironments(now, before, t.publishedEnvironments)
+	records := t.Publisher.SetEnvironments(now, before, t.publishedEnvironments)
+	return append(records, t.syncOutsideAddresses(now, lister)...)
+}
+
+const (
+	// lateAddressDelay is longer than an ordinary pod needs for its address, and shorter than edges hold a caller.
+	lateAddressDelay = 2 * time.Second
+	// outsideAddressesInterval is the least time between two listings of the outside addresses.
+	outsideAddressesInterval = 500 * time.Millisecond
+)
+
+// syncOutsideAddresses tells the edges which callers cannot be a pod whose address is late, and returns the record if
+// it has changed. The lists grow with the cluster and change with every pod, so they are empty while no address is
+// late.
+func (t *leaderTerm) syncOutsideAddresses(now time.Time, lister orchestrator.EnvironmentLister) []*wire.FunctionRecord {
+	if now.Sub(t.outsideAddressesSyncedAt) < outsideAddressesInterval {
+		return nil
+	}
+	t.outsideAddressesSyncedAt = now
+	if !hasLateAddress(now, t.publishedEnvironments) {
+		return t.Publisher.SetOutsideAddresses(nil, nil)
+	}
+	return t.Publisher.SetOutsideAddresses(lister.OutsideAddresses())
+}
+
+// hasLateAddress reports whether edges may refuse callers because of a pod that awaits its address.
+func hasLateAddress(now time.Time, environments map[string]*orchestrator.Environment) bool {
+	for _, e := range environments {
+		for _, pod := range e.AwaitedPods {
+			// The lists outlast the refusals, in case an edge's clock is behind.
+			age := now.Sub(pod.PendingSince)
+			if pod.PendingSince.IsZero() || (age > lateAddressDelay && age < 2*environment.NewPodTimeout) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -19,6 +19,9 @@ type EnvironmentLister interface {
 	// Environments returns the environments by namespace, as of the last complete listing or later. One that has not
 	// changed keeps its pointer.
 	Environments() map[string]*Environment
+	// OutsideAddresses returns the IP addresses of nodes and of the running pods of no environment, and those that pods
+	// have released recently. It walks all pods.
+	OutsideAddresses() (known, released []string)
 }
 
 // An EnvironmentSink is a Sink that is told when the result of Environments changes.

@@ -1,7 +1,9 @@
 package publisher
 
 import (
+	"bytes"
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -59,6 +61,37 @@ func (p *Publisher) SetEnvironments(
 		}
 	}
 	return records
+}
+
+// SetOutsideAddresses updates the record with the results of orchestrator.EnvironmentLister.OutsideAddresses, and returns
+// it if it has changed.
+func (p *Publisher) SetOutsideAddresses(known, released []string) []*wire.FunctionRecord {
+	if !p.NamespaceRules().AreApart {
+		return nil
+	}
+	record, changed := p.Set(&wire.FunctionRecord{
+		Name:          environment.AddressesRecord,
+		Specification: untrustedSpec,
+		OutsideAddresses: &wire.OutsideAddresses{
+			Known:         packAddresses(known),
+			Released:      packAddresses(released),
+			CoversAllPods: len(known) > 0 && slices.Contains(p.WatchedNamespaces, "*"),
+		},
+	})
+	if !changed {
+		return nil
+	}
+	return []*wire.FunctionRecord{record}
+}
+
+func packAddresses(ips []string) (packed [][]byte) {
+	for _, ip := range ips {
+		if addr, err := netip.ParseAddr(ip); err == nil {
+			packed = append(packed, addr.Unmap().AsSlice())
+		}
+	}
+	slices.SortFunc(packed, bytes.Compare)
+	return slices.CompactFunc(packed, bytes.Equal)
 }
 
 // NamespaceRules returns the rules that the function table has at the moment.

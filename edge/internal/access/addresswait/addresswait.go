@@ -21,7 +21,7 @@ import (
 const (
 	waitTimeout = 5 * time.Second
 	maxWaiters  = 100
-	// maxNewPodWaiters is higher, because a pod that is not held is not refused: it reaches another environment.
+	// maxNewPodWaiters is higher, because outside callers are held too, and most are refused if they cannot be.
 	maxNewPodWaiters = 10_000
 )
 

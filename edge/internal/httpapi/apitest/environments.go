@@ -1,6 +1,7 @@
 package apitest
 
 import (
+	"net/netip"
 	"strings"
 	"time"
 
@@ -53,6 +54,19 @@ func (f *Fixture) SetEnvironment(namespace string, awaitsPod bool, peers ...stri
 		record.Replicas = []*wire.Replica{{Name: "seed", Identity: identity}}
 	}
 	f.AddFunction(environment.RecordPrefix+namespace, function.Specification{DefaultTrust: function.Untrusted}, record)
+}
+
+// SetOutsideAddresses lists the peers that are known to be no new pod, and those whose pods have ended. Both lists must
+// be sorted by address. All namespaces count as watched if any peer is known.
+func (f *Fixture) SetOutsideAddresses(known, released []string) {
+	pack := func(peers []string) (packed [][]byte) {
+		for _, peer := range peers {
+			packed = append(packed, netip.MustParseAddrPort(peer).Addr().AsSlice())
+		}
+		return packed
+	}
+	addresses := &wire.OutsideAddresses{Known: pack(known), Released: pack(released), CoversAllPods: len(known) > 0}
+	f.AddFunction(environment.AddressesRecord, function.Default(), &wire.FunctionRecord{OutsideAddresses: addresses})
 }
 
 // AddWorkload adds the workload NAME.NAMESPACE without replicas.

@@ -58,13 +58,16 @@ func addressEvent(api *httpapi.API, w http.ResponseWriter, r *http.Request, info
 	info.Name, target.Namespace = splitName(functions, info.Name, functions.NamespaceOf(info.Caller.Addr))
 	isResolved := target.Namespace != "" || !functions.NamespaceRules().AreApart
 	if !isResolved {
-		api.AwaitEnvironment(r, info, func(namespace string) bool {
+		_, ok := api.AwaitEnvironment(w, r, info, func(namespace string) bool {
 			outside, ambiguous := resolveShortName(functions, info)
 			if len(ambiguous) > 0 || (outside != "" && outside != functions.NamespaceRules().Shared()) {
 				return namespace != outside
 			}
 			return slices.ContainsFunc(functions.Subscribers(info.Name), isIn(namespace))
 		})
+		if !ok {
+			return false
+		}
 	}
 	if info.Caller.MayGainPermissions() && dependsOnPublisher(functions, info) {
 		api.AwaitAddress(r, info)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/events"
@@ -98,7 +99,9 @@ func TestEventReachesOneEnvironment(t *testing.T) {
 		{withDefault, outside, "paid", "mailer.prod"},
 		{withDefault, outside, "paid@pr-1", "mailer.pr-1"},
 		{withDefault, outside, "paid@nowhere", "404"},
-		{withDefault, outside, "preview", "mailer.pr-1"},
+		{withDefault, outside, "preview", "404"},
+		{withDefault, outside, "audit", "audit.own"},
+		{plain, outside, "preview", "mailer.pr-1"},
 		{withPreview, outside, "preview", "404"},
 		{withPreview, outside, "paid", "mailer.prod"},
 		{plain, outside, "paid", "409"},
@@ -117,6 +120,20 @@ func TestEventReachesOneEnvironment(t *testing.T) {
 			t.Errorf("%+v: %s from %s is for %s, want %s", *c.fx.Functions.NamespaceRules(), c.event, c.peer, got, c.want)
 		}
 	}
+}
+
+func TestLatePodPublishesNothingToProduction(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
+		fx.SetEnvironment("pr-1", true)
+		fx.SetOutsideAddresses(nil, nil)
+		for event, want := range map[string]string{"paid": "503", "only": "503", "paid@prod": "mailer.prod"} {
+			if got := recipientsOf(fx, "10.2.0.7:4000", event); got != want {
+				t.Errorf("%s is for %s, want %s", event, got, want)
+			}
+		}
+	})
 }
 
 func TestInternalNetworkOpensNoPrivateEventToAnotherNamespacesReplica(t *testing.T) {

@@ -26,7 +26,11 @@ type jobRef struct {
 func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) (ref jobRef, ok bool) {
 	action := info.Action(r.Method)
 	name, match, ok := j.lookUpName(w, r, info, action)
-	if match != nil && j.awaitNamespace(r, info, name, match) {
+	var isOutdated bool
+	if match != nil {
+		isOutdated, ok = j.awaitNamespace(w, r, info, name, match)
+	}
+	if ok && isOutdated {
 		name, match, ok = j.lookUpName(w, r, info, action)
 	}
 	switch {
@@ -67,21 +71,23 @@ func (j Routes) confiningNamespace(info *httpapi.RequestInfo) string {
 }
 
 // awaitNamespace waits while the caller may be a new pod, to which the name means another job. It reports whether the
-// name must be looked up again.
-func (j Routes) awaitNamespace(r *http.Request, info *httpapi.RequestInfo, name string, match *wire.JobMatch) bool {
+// name must be looked up again. If ok is false, it has written the error response.
+func (j Routes) awaitNamespace(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, name string, match *wire.JobMatch,
+) (isOutdated, ok bool) {
 	switch {
 	case job.ShortName(name) != name:
-		return false
+		return false, true
 	case j.api.Functions.NamespaceRules().AreApart:
 		outside := job.NamespaceOf(nil, match.GetJob())
 		if outside != "" && outside == j.api.Functions.NamespaceRules().Shared() && !match.GetHasNamesakes() {
-			return false
+			return false, true
 		}
-		return j.api.AwaitEnvironment(r, info, func(namespace string) bool { return namespace != outside })
+		return j.api.AwaitEnvironment(w, r, info, func(namespace string) bool { return namespace != outside })
 	case match.GetHasNamesakes():
 		j.api.AwaitAddress(r, info)
 	}
-	return match.GetHasNamesakes()
+	return match.GetHasNamesakes(), true
 }
 
 // isHidden reports whether the queue knows no job of that name that the caller may use.

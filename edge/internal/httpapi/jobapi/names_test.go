@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/jobapi"
@@ -84,6 +85,30 @@ func TestPublicJobOfAnotherNamespaceAsksForKey(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %d", name, w.Code, w.Body, wantStatus)
 		}
 	}
+}
+
+func TestLatePodStartsNoJobInProduction(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := apitest.NewFixture(t)
+		fx.KeepNamespacesApart(&wire.NamespaceRules{DefaultNamespace: "prod"})
+		fx.SetEnvironment("pr-1", true)
+		fx.SetOutsideAddresses(nil, nil)
+		queue := &fakeQueue{
+			lookUp: func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+				return &wire.ListJobsResponse{Match: &wire.JobMatch{Job: "payout.prod"}}, nil
+			},
+			changeJobs: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+				t.Errorf("the queue gets %v, want no change", changes)
+				return []*wire.OpResult{{Code: wire.Code_CODE_OK}}, nil
+			},
+		}
+		jobapi.Register(fx.API, jobapi.Routes{Queue: queue, Log: slog.New(slog.DiscardHandler)})
+		w := apitest.DoRequest(fx.API.PublicHandler(), "10.2.0.7:4000", http.MethodPost, "/job/payout")
+		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "payout.pr-1") {
+			t.Errorf("got %d %s, want 503 with payout.pr-1", w.Code, w.Body)
+		}
+	})
 }
 
 func TestPodWithoutTheJobStartsNoOtherEnvironments(t *testing.T) {

@@ -35,11 +35,11 @@ func (s *Routes) addressStream(w http.ResponseWriter, r *http.Request, info *htt
 	}
 	rules := functions.NamespaceRules()
 	outside, _ := rules.Resolve(environment.Published, "", candidates)
-	s.api.AwaitEnvironment(r, info, func(namespace string) bool {
+	_, ok = s.api.AwaitEnvironment(w, r, info, func(namespace string) bool {
 		inside, _ := rules.Resolve(environment.Published, namespace, candidates)
 		return cmp.Or(inside, namespace) != cmp.Or(outside, rules.DefaultNamespace())
 	})
-	return true
+	return ok
 }
 
 // subscriberName returns the table's name for the function in a stream's path. A short name means the one in the

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
 
@@ -108,6 +109,20 @@ func TestPublisherIdentityAndCredentials(t *testing.T) {
 	if w := apitest.DoRequest(fx.API.PublicHandler(), "10.1.0.1:1", "POST", "/publish-stream/orders"); w.Code != 503 {
 		t.Errorf("an address in two namespaces: %d %s", w.Code, w.Body)
 	}
+}
+
+func TestLatePodPublishesNoMessageToProduction(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fx := newStreamFixture()
+		fx.KeepNamespacesApart(&wire.NamespaceRules{DefaultNamespace: "prod"})
+		fx.SetEnvironment("pr-1", true)
+		fx.SetOutsideAddresses(nil, nil)
+		w := apitest.DoRequest(fx.API.PublicHandler(), "10.2.0.7:4000", "POST", "/publish-stream/orders")
+		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "orders@pr-1") || fx.published != nil {
+			t.Errorf("got %d %s and the message %v, want 503 with orders@pr-1 and none", w.Code, w.Body, fx.published)
+		}
+	})
 }
 
 func TestAPIKeyIsNotStoredWithMessage(t *testing.T) {

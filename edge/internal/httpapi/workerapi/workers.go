@@ -59,9 +59,12 @@ func (routes Routes) authenticateWorker(w http.ResponseWriter, r *http.Request, 
 		return false
 	}
 	info.Caller.KeyHolder = credentialsOf(r, info).holder(routes.api.CallerKeys)
-	routes.api.AwaitEnvironment(r, info, func(namespace string) bool {
+	_, ok := routes.api.AwaitEnvironment(w, r, info, func(namespace string) bool {
 		return namespace != routes.api.Functions.NamespaceRules().Own
 	})
+	if !ok {
+		return false
+	}
 	if info.Caller.KeyHolder == "" {
 		routes.api.AwaitAddress(r, info)
 	}

@@ -109,6 +109,15 @@ func (d *Driver) Environments() (all map[string]*orchestrator.Environment) {
 	return all
 }
 
+// OutsideAddresses implements orchestrator.EnvironmentLister.
+func (d *Driver) OutsideAddresses() (known, released []string) {
+	d.view.withLatest(func(cluster *clusterCache) {
+		known = append(cluster.claims.NodeIPs(), cluster.outsidePodIPs()...)
+		released = cluster.releasedIPs()
+	})
+	return known, released
+}
+
 // RouteServices implements orchestrator.ServiceRouter.
 func (d *Driver) RouteServices(
 	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, edgePortsChanged <-chan struct{},

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/jobs"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/util/boundedmap"
 )
 
 const (
@@ -22,7 +23,12 @@ const (
 type environments struct {
 	byNamespace map[string]*environment
 	hasChanged  bool // since the sink was last told
+	// usedIPs has the addresses that pods of any namespace have shown recently.
+	usedIPs boundedmap.Map[string, struct{}]
 }
+
+// usedIPCount is how many addresses of pods are remembered at least.
+const usedIPCount = 16384
 
 type environment struct {
 	// declarers holds the annotated objects that make the namespace an environment.
@@ -82,12 +88,13 @@ func (cluster *clusterCache) invalidateEnvironment(namespace string) {
 	}
 }
 
-// inheritEnvironments keeps the pods of the environments that have ended before or between two complete listings.
-// previous may be nil.
+// inheritEnvironments keeps the pods of the environments that have ended before or between two complete listings, and
+// the addresses that pods have used. previous may be nil.
 func (cluster *clusterCache) inheritEnvironments(previous *clusterCache) {
 	if previous == nil {
 		return
 	}
+	cluster.noteUsedIPs(slices.Collect(previous.environments.usedIPs.Keys()))
 	for namespace, old := range previous.environments.byNamespace {
 		if cluster.environments.byNamespace[namespace] != nil {
 			continue
@@ -134,6 +141,41 @@ func (cluster *clusterCache) buildEnvironments() map[string]*orchestrator.Enviro
 		all[namespace] = e.built
 	}
 	return all
+}
+
+// outsidePodIPs returns the addresses of the pods that belong to no environment. It leaves out stopping pods, whose
+// addresses are about to be reassigned.
+func (cluster *clusterCache) outsidePodIPs() (ips []string) {
+	for namespace, pods := range cluster.namespacePods {
+		e := cluster.environments.byNamespace[namespace]
+		for name, pod := range pods {
+			if e != nil && e.lists(name) {
+				continue
+			}
+			for _, address := range pod.Addresses {
+				if address.ExpiresAt.IsZero() {
+					ips = append(ips, address.IP)
+				}
+			}
+		}
+	}
+	return ips
+}
+
+// noteUsedIPs remembers the addresses that a pod has, or has had.
+func (cluster *clusterCache) noteUsedIPs(ips []string) {
+	if cluster.namespace != "" {
+		return
+	}
+	cluster.environments.usedIPs.Size = usedIPCount
+	for _, ip := range ips {
+		cluster.environments.usedIPs.Set(ip, struct{}{})
+	}
+}
+
+// releasedIPs returns the addresses that pods have had recently, and that none has now.
+func (cluster *clusterCache) releasedIPs() []string {
+	return slices.DeleteFunc(slices.Collect(cluster.environments.usedIPs.Keys()), cluster.claims.IsClaimed)
 }
 
 // cronJobResources returns the CronJobs that may declare environments. The watch of jobs cannot tell: it runs only on

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -56,6 +57,7 @@ func (cluster *clusterCache) updateNamespacePod(name objectName, pod *corev1.Pod
 	var identity *orchestrator.Identity
 	if pod != nil {
 		identity = cluster.claims.IdentityOf(pod)
+		cluster.noteUsedIPs(podinfo.StatusIPs(pod))
 	}
 	if !cluster.namespacePods.set(name, identity) {
 		return nil

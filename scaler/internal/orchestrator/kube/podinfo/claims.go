@@ -88,6 +88,28 @@ func (c *AddressClaims) store(ip string, claims []addressClaim) {
 	c.byIP[ip] = claims
 }
 
+// NodeIPs returns the addresses of the nodes that run a pod, once for each pod.
+func (c *AddressClaims) NodeIPs() (ips []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, pod := range c.pods {
+		if HasExited(pod) {
+			continue // its node may be gone, and a pod may have that address
+		}
+		for _, host := range pod.Status.HostIPs {
+			ips = append(ips, host.IP)
+		}
+	}
+	return ips
+}
+
+// IsClaimed reports whether a pod that has not exited reports an address.
+func (c *AddressClaims) IsClaimed(ip string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.byIP[ip]) > 0
+}
+
 // isLost reports whether another pod has taken an address of this one. c may be nil.
 func (c *AddressClaims) isLost(pod *corev1.Pod, ip string) bool {
 	if c == nil {
@@ -157,7 +179,15 @@ func schedulingTime(pod *corev1.Pod, seenAt time.Time) time.Time {
 
 // reportedIPs returns the addresses of a pod that has its own network and has not exited. pod may be nil.
 func reportedIPs(pod *corev1.Pod) []string {
-	if pod == nil || pod.Status.PodIP == "" || pod.Spec.HostNetwork || HasExited(pod) {
+	if pod == nil || HasExited(pod) {
+		return nil
+	}
+	return StatusIPs(pod)
+}
+
+// StatusIPs returns the addresses in the status of a pod that has its own network. They stay there after its exit.
+func StatusIPs(pod *corev1.Pod) []string {
+	if pod.Status.PodIP == "" || pod.Spec.HostNetwork {
 		return nil
 	}
 	ips := []string{pod.Status.PodIP}
