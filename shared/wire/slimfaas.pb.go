@@ -5437,12 +5437,12 @@ type AccessSettings struct {
 	OpenWorkers       bool                   `protobuf:"varint,4,opt,name=open_workers,json=openWorkers,proto3" json:"open_workers,omitempty"`
 	HasTrustedProxies bool                   `protobuf:"varint,5,opt,name=has_trusted_proxies,json=hasTrustedProxies,proto3" json:"has_trusted_proxies,omitempty"`
 	UntrustedProxy    string                 `protobuf:"bytes,6,opt,name=untrusted_proxy,json=untrustedProxy,proto3" json:"untrusted_proxy,omitempty"` // the first untrusted address that sent a forwarding header, if any
-	// relayed_past_rules names the functions whose private path or API key a request has passed because a replica relayed it.
-	RelayedPastRules []string     `protobuf:"bytes,20,rep,name=relayed_past_rules,json=relayedPastRules,proto3" json:"relayed_past_rules,omitempty"`
-	ProxyNames       []*ProxyName `protobuf:"bytes,7,rep,name=proxy_names,json=proxyNames,proto3" json:"proxy_names,omitempty"`
-	// called_at_other_address names the functions that have recently refused an external caller outside their own address.
-	CalledAtOtherAddress []string `protobuf:"bytes,9,rep,name=called_at_other_address,json=calledAtOtherAddress,proto3" json:"called_at_other_address,omitempty"`
-	KeyFileProblems      []string `protobuf:"bytes,10,rep,name=key_file_problems,json=keyFileProblems,proto3" json:"key_file_problems,omitempty"` // each names a file, and never quotes it
+	ProxyNames        []*ProxyName           `protobuf:"bytes,7,rep,name=proxy_names,json=proxyNames,proto3" json:"proxy_names,omitempty"`
+	KeyFileProblems   []string               `protobuf:"bytes,10,rep,name=key_file_problems,json=keyFileProblems,proto3" json:"key_file_problems,omitempty"` // each names a file, and never quotes it
+	// forwarded_refusals are requests of replicas that met a private path or a required key because of X-Forwarded-For.
+	ForwardedRefusals []*Refusal `protobuf:"bytes,11,rep,name=forwarded_refusals,json=forwardedRefusals,proto3" json:"forwarded_refusals,omitempty"`
+	// other_address_refusals are calls of external callers outside a function's own address.
+	OtherAddressRefusals []*Refusal `protobuf:"bytes,12,rep,name=other_address_refusals,json=otherAddressRefusals,proto3" json:"other_address_refusals,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -5519,23 +5519,9 @@ func (x *AccessSettings) GetUntrustedProxy() string {
 	return ""
 }
 
-func (x *AccessSettings) GetRelayedPastRules() []string {
-	if x != nil {
-		return x.RelayedPastRules
-	}
-	return nil
-}
-
 func (x *AccessSettings) GetProxyNames() []*ProxyName {
 	if x != nil {
 		return x.ProxyNames
-	}
-	return nil
-}
-
-func (x *AccessSettings) GetCalledAtOtherAddress() []string {
-	if x != nil {
-		return x.CalledAtOtherAddress
 	}
 	return nil
 }
@@ -5545,6 +5531,81 @@ func (x *AccessSettings) GetKeyFileProblems() []string {
 		return x.KeyFileProblems
 	}
 	return nil
+}
+
+func (x *AccessSettings) GetForwardedRefusals() []*Refusal {
+	if x != nil {
+		return x.ForwardedRefusals
+	}
+	return nil
+}
+
+func (x *AccessSettings) GetOtherAddressRefusals() []*Refusal {
+	if x != nil {
+		return x.OtherAddressRefusals
+	}
+	return nil
+}
+
+// Refusal is the last call that a function has refused for one reason.
+type Refusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Caller        string                 `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`                           // the name of a function or job, or else an IP address
+	OwnAddress    string                 `protobuf:"bytes,3,opt,name=own_address,json=ownAddress,proto3" json:"own_address,omitempty"` // where the function would have served the caller, if anywhere
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refusal) Reset() {
+	*x = Refusal{}
+	mi := &file_slimfaas_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refusal) ProtoMessage() {}
+
+func (x *Refusal) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
+func (*Refusal) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *Refusal) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *Refusal) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *Refusal) GetOwnAddress() string {
+	if x != nil {
+		return x.OwnAddress
+	}
+	return ""
 }
 
 // ProxyName is a DNS name in EDGE_TRUSTED_PROXIES, as one edge resolves it.
@@ -5560,7 +5621,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5633,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5646,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ProxyName) GetName() string {
@@ -5630,7 +5691,7 @@ type AmbiguousName struct {
 
 func (x *AmbiguousName) Reset() {
 	*x = AmbiguousName{}
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5703,7 @@ func (x *AmbiguousName) String() string {
 func (*AmbiguousName) ProtoMessage() {}
 
 func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5716,7 @@ func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
 func (*AmbiguousName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{62}
+	return file_slimfaas_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AmbiguousName) GetName() string {
@@ -5697,7 +5758,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5770,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5783,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{63}
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5751,7 +5812,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +5824,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +5837,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -5820,7 +5881,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +5893,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +5906,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -5892,7 +5953,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5904,7 +5965,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5917,7 +5978,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Member) GetName() string {
@@ -5977,7 +6038,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5989,7 +6050,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6002,7 +6063,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 type NodeResponse struct {
@@ -6022,7 +6083,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6034,7 +6095,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6047,7 +6108,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6125,7 +6186,7 @@ type DataFormat struct {
 
 func (x *DataFormat) Reset() {
 	*x = DataFormat{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6137,7 +6198,7 @@ func (x *DataFormat) String() string {
 func (*DataFormat) ProtoMessage() {}
 
 func (x *DataFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6150,7 +6211,7 @@ func (x *DataFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFormat.ProtoReflect.Descriptor instead.
 func (*DataFormat) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DataFormat) GetLog() uint32 {
@@ -6184,7 +6245,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6196,7 +6257,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6209,7 +6270,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6236,7 +6297,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6248,7 +6309,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6261,7 +6322,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6289,7 +6350,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6362,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6375,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6348,7 +6409,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6421,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6434,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6399,7 +6460,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6411,7 +6472,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6424,7 +6485,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6442,7 +6503,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6454,7 +6515,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6467,7 +6528,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 type BackupRequest struct {
@@ -6478,7 +6539,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6551,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6564,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 type BackupResponse struct {
@@ -6520,7 +6581,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6593,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6606,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6619,7 +6680,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6631,7 +6692,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6644,7 +6705,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6705,7 +6766,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6717,7 +6778,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6730,7 +6791,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6751,7 +6812,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6763,7 +6824,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6776,7 +6837,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -6888,7 +6949,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6900,7 +6961,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6913,7 +6974,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -7231,7 +7292,7 @@ type NamespaceRules struct {
 
 func (x *NamespaceRules) Reset() {
 	*x = NamespaceRules{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7243,7 +7304,7 @@ func (x *NamespaceRules) String() string {
 func (*NamespaceRules) ProtoMessage() {}
 
 func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7256,7 +7317,7 @@ func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRules.ProtoReflect.Descriptor instead.
 func (*NamespaceRules) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NamespaceRules) GetDefaultNamespace() string {
@@ -7306,7 +7367,7 @@ type FailedStart struct {
 
 func (x *FailedStart) Reset() {
 	*x = FailedStart{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7379,7 @@ func (x *FailedStart) String() string {
 func (*FailedStart) ProtoMessage() {}
 
 func (x *FailedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7392,7 @@ func (x *FailedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
 func (*FailedStart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FailedStart) GetCause() string {
@@ -7368,7 +7429,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7380,7 +7441,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7393,7 +7454,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7444,7 +7505,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7517,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7530,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7542,7 +7603,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7615,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7628,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7645,7 +7706,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7657,7 +7718,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7670,7 +7731,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Replica) GetName() string {
@@ -7834,7 +7895,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +7907,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +7920,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -7895,7 +7956,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7907,7 +7968,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7920,7 +7981,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -7948,7 +8009,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7960,7 +8021,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7973,7 +8034,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -8003,7 +8064,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8076,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8089,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -8088,7 +8149,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8161,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8174,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8197,7 +8258,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8270,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8283,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8248,7 +8309,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8321,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8334,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8294,7 +8355,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8306,7 +8367,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8319,7 +8380,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8356,7 +8417,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8368,7 +8429,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8381,7 +8442,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8418,7 +8479,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8430,7 +8491,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8443,7 +8504,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8480,7 +8541,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8492,7 +8553,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8505,7 +8566,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8551,7 +8612,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8563,7 +8624,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8576,7 +8637,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8655,7 +8716,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8667,7 +8728,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8680,7 +8741,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8715,7 +8776,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8727,7 +8788,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8740,7 +8801,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -8811,7 +8872,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8823,7 +8884,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8836,7 +8897,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -9015,7 +9076,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9027,7 +9088,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9040,7 +9101,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -9095,7 +9156,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9168,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9181,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9150,7 +9211,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9162,7 +9223,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9175,7 +9236,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9214,7 +9275,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9226,7 +9287,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9239,7 +9300,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9350,7 +9411,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9362,7 +9423,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9375,7 +9436,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9424,7 +9485,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9436,7 +9497,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9449,7 +9510,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9486,7 +9547,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9498,7 +9559,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9511,7 +9572,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Client) GetFunction() string {
@@ -9552,7 +9613,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9564,7 +9625,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9577,7 +9638,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9626,7 +9687,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9638,7 +9699,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9651,7 +9712,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -9778,7 +9839,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9790,7 +9851,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9803,7 +9864,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -9958,7 +10019,7 @@ type NameInNamespaces struct {
 
 func (x *NameInNamespaces) Reset() {
 	*x = NameInNamespaces{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9970,7 +10031,7 @@ func (x *NameInNamespaces) String() string {
 func (*NameInNamespaces) ProtoMessage() {}
 
 func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9983,7 +10044,7 @@ func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameInNamespaces.ProtoReflect.Descriptor instead.
 func (*NameInNamespaces) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *NameInNamespaces) GetNoun() string {
@@ -10022,7 +10083,7 @@ type LimitReport struct {
 
 func (x *LimitReport) Reset() {
 	*x = LimitReport{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10095,7 @@ func (x *LimitReport) String() string {
 func (*LimitReport) ProtoMessage() {}
 
 func (x *LimitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10108,7 @@ func (x *LimitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReport.ProtoReflect.Descriptor instead.
 func (*LimitReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LimitReport) GetLimit() QueueLimit {
@@ -10105,7 +10166,7 @@ type ScheduleReport struct {
 
 func (x *ScheduleReport) Reset() {
 	*x = ScheduleReport{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10117,7 +10178,7 @@ func (x *ScheduleReport) String() string {
 func (*ScheduleReport) ProtoMessage() {}
 
 func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10130,7 +10191,7 @@ func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleReport.ProtoReflect.Descriptor instead.
 func (*ScheduleReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ScheduleReport) GetCount() uint32 {
@@ -10177,7 +10238,7 @@ type ScheduleFailure struct {
 
 func (x *ScheduleFailure) Reset() {
 	*x = ScheduleFailure{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10189,7 +10250,7 @@ func (x *ScheduleFailure) String() string {
 func (*ScheduleFailure) ProtoMessage() {}
 
 func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10202,7 +10263,7 @@ func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleFailure.ProtoReflect.Descriptor instead.
 func (*ScheduleFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ScheduleFailure) GetJob() string {
@@ -10265,7 +10326,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10277,7 +10338,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10290,7 +10351,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -10321,7 +10382,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10333,7 +10394,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10346,7 +10407,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -10398,7 +10459,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10410,7 +10471,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10423,7 +10484,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -10494,7 +10555,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10506,7 +10567,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10519,7 +10580,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10668,7 +10729,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10680,7 +10741,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10693,7 +10754,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -10737,7 +10798,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10749,7 +10810,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10762,7 +10823,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -10803,7 +10864,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10815,7 +10876,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10828,7 +10889,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -10849,7 +10910,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10861,7 +10922,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10874,7 +10935,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -10902,7 +10963,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10914,7 +10975,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10927,7 +10988,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -10999,7 +11060,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11011,7 +11072,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11024,7 +11085,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -11064,7 +11125,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11076,7 +11137,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11089,7 +11150,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -11148,7 +11209,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11160,7 +11221,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11173,7 +11234,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -11221,7 +11282,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11233,7 +11294,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11246,7 +11307,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -11305,7 +11366,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11317,7 +11378,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11330,7 +11391,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -11382,7 +11443,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11394,7 +11455,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11407,7 +11468,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -11447,7 +11508,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11459,7 +11520,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11472,7 +11533,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -11905,7 +11966,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
 	"\trejecting\x18\x03 \x01(\bR\trejecting\x12*\n" +
-	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xc4\x03\n" +
+	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xfc\x03\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -11914,13 +11975,19 @@ const file_slimfaas_proto_rawDesc = "" +
 	"publicData\x12!\n" +
 	"\fopen_workers\x18\x04 \x01(\bR\vopenWorkers\x12.\n" +
 	"\x13has_trusted_proxies\x18\x05 \x01(\bR\x11hasTrustedProxies\x12'\n" +
-	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x12,\n" +
-	"\x12relayed_past_rules\x18\x14 \x03(\tR\x10relayedPastRules\x127\n" +
+	"\x0funtrusted_proxy\x18\x06 \x01(\tR\x0euntrustedProxy\x127\n" +
 	"\vproxy_names\x18\a \x03(\v2\x16.slimfaas.v1.ProxyNameR\n" +
-	"proxyNames\x125\n" +
-	"\x17called_at_other_address\x18\t \x03(\tR\x14calledAtOtherAddress\x12*\n" +
+	"proxyNames\x12*\n" +
 	"\x11key_file_problems\x18\n" +
-	" \x03(\tR\x0fkeyFileProblemsJ\x04\b\b\x10\t\"\x80\x01\n" +
+	" \x03(\tR\x0fkeyFileProblems\x12C\n" +
+	"\x12forwarded_refusals\x18\v \x03(\v2\x14.slimfaas.v1.RefusalR\x11forwardedRefusals\x12J\n" +
+	"\x16other_address_refusals\x18\f \x03(\v2\x14.slimfaas.v1.RefusalR\x14otherAddressRefusalsJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
+	"J\x04\b\x14\x10\x15\"^\n" +
+	"\aRefusal\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
+	"\x06caller\x18\x02 \x01(\tR\x06caller\x12\x1f\n" +
+	"\vown_address\x18\x03 \x01(\tR\n" +
+	"ownAddress\"\x80\x01\n" +
 	"\tProxyName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +
@@ -12580,7 +12647,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(QueueLimit)(0),              // 1: slimfaas.v1.QueueLimit
@@ -12657,87 +12724,88 @@ var file_slimfaas_proto_goTypes = []any{
 	(*CertificateStatus)(nil),    // 72: slimfaas.v1.CertificateStatus
 	(*DiskStatus)(nil),           // 73: slimfaas.v1.DiskStatus
 	(*AccessSettings)(nil),       // 74: slimfaas.v1.AccessSettings
-	(*ProxyName)(nil),            // 75: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 76: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 77: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 78: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 79: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 80: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 81: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 82: slimfaas.v1.NodeResponse
-	(*DataFormat)(nil),           // 83: slimfaas.v1.DataFormat
-	(*AddMemberRequest)(nil),     // 84: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 85: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 86: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 87: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 88: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 89: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 90: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 91: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 92: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 93: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 94: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 95: slimfaas.v1.FunctionRecord
-	(*NamespaceRules)(nil),       // 96: slimfaas.v1.NamespaceRules
-	(*FailedStart)(nil),          // 97: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 98: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 99: slimfaas.v1.PortGrant
-	(*RoutedService)(nil),        // 100: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 101: slimfaas.v1.Replica
-	(*Identity)(nil),             // 102: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 103: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 104: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 105: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 106: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 107: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 108: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 109: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 110: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 111: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 112: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 113: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 114: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 115: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 116: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 117: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 118: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 119: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 120: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 121: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 122: slimfaas.v1.Attempts
-	(*Client)(nil),               // 123: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 124: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 125: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 126: slimfaas.v1.DemandReport
-	(*NameInNamespaces)(nil),     // 127: slimfaas.v1.NameInNamespaces
-	(*LimitReport)(nil),          // 128: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 129: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 130: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 131: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 132: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 133: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 134: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 135: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 136: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 137: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 138: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 139: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 140: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 141: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 142: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 143: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 144: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 145: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 146: slimfaas.v1.EventResult
-	nil,                          // 147: slimfaas.v1.FactsResponse.UsageEntry
-	nil,                          // 148: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 149: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 150: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 151: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 152: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 153: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 154: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 155: slimfaas.v1.ReadFileRequest
+	(*Refusal)(nil),              // 75: slimfaas.v1.Refusal
+	(*ProxyName)(nil),            // 76: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 77: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 78: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 79: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 80: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 81: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 82: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 83: slimfaas.v1.NodeResponse
+	(*DataFormat)(nil),           // 84: slimfaas.v1.DataFormat
+	(*AddMemberRequest)(nil),     // 85: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 86: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 87: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 88: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 89: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 90: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 91: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 92: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 93: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 94: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 95: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 96: slimfaas.v1.FunctionRecord
+	(*NamespaceRules)(nil),       // 97: slimfaas.v1.NamespaceRules
+	(*FailedStart)(nil),          // 98: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 99: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 100: slimfaas.v1.PortGrant
+	(*RoutedService)(nil),        // 101: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 102: slimfaas.v1.Replica
+	(*Identity)(nil),             // 103: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 104: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 105: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 106: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 107: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 108: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 109: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 110: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 111: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 112: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 113: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 114: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 115: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 116: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 117: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 118: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 119: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 120: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 121: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 122: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 123: slimfaas.v1.Attempts
+	(*Client)(nil),               // 124: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 125: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 126: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 127: slimfaas.v1.DemandReport
+	(*NameInNamespaces)(nil),     // 128: slimfaas.v1.NameInNamespaces
+	(*LimitReport)(nil),          // 129: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 130: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 131: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 132: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 133: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 134: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 135: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 136: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 137: slimfaas.v1.Stall
+	(*FactsChanged)(nil),         // 138: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 139: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 140: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 141: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 142: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 143: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 144: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 145: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 146: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 147: slimfaas.v1.EventResult
+	nil,                          // 148: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 149: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 150: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 151: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 152: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 153: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 154: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 155: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 156: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -12754,15 +12822,15 @@ var file_slimfaas_proto_depIdxs = []int32{
 	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	150, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	151, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	151, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	152, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	151, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	150, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
+	152, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	151, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
 	20,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 20: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	42,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	152, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	153, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 23: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 24: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 25: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -12799,133 +12867,135 @@ var file_slimfaas_proto_depIdxs = []int32{
 	64,  // 56: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
 	65,  // 57: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
 	66,  // 58: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	147, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	148, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
 	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	80,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	81,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
 	72,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
 	73,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
 	74,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	77,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	79,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	100, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	123, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	148, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	78,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	80,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	101, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	124, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	149, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
 	71,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
 	7,   // 72: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
-	75,  // 73: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	78,  // 74: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	69,  // 75: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	83,  // 76: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
-	80,  // 77: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	92,  // 78: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	93,  // 79: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	94,  // 80: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	101, // 81: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	76,  // 82: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	9,   // 83: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	99,  // 84: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	102, // 85: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	100, // 86: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	98,  // 87: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	97,  // 88: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	96,  // 89: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	10,  // 90: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	105, // 91: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	105, // 92: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	104, // 93: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 94: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 95: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	102, // 96: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	103, // 97: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 98: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	149, // 99: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	94,  // 100: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	107, // 101: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	94,  // 102: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	106, // 103: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	95,  // 104: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	101, // 105: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	95,  // 106: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	94,  // 107: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	116, // 108: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	114, // 109: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	115, // 110: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	115, // 111: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	125, // 112: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	124, // 113: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	124, // 114: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	118, // 115: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	117, // 116: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	120, // 117: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 118: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	123, // 119: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	94,  // 120: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	134, // 121: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	80,  // 122: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	133, // 123: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	153, // 124: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	132, // 125: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	131, // 126: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	129, // 127: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	128, // 128: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	127, // 129: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	127, // 130: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 131: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 132: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	130, // 133: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	130, // 134: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 135: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	136, // 136: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	135, // 137: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 138: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	140, // 139: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 140: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	154, // 141: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	144, // 142: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	146, // 143: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 144: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 145: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 146: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 147: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 148: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 149: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 150: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	67,  // 151: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 152: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 153: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	150, // 154: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	155, // 155: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	108, // 156: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	81,  // 157: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	84,  // 158: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	85,  // 159: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	86,  // 160: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	88,  // 161: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	90,  // 162: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 163: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 164: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 165: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 166: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 167: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 168: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	126, // 169: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 170: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 171: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	152, // 172: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 173: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	109, // 174: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	82,  // 175: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	87,  // 176: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 177: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	87,  // 178: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 179: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	91,  // 180: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	163, // [163:181] is the sub-list for method output_type
-	145, // [145:163] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	76,  // 73: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	75,  // 74: slimfaas.v1.AccessSettings.forwarded_refusals:type_name -> slimfaas.v1.Refusal
+	75,  // 75: slimfaas.v1.AccessSettings.other_address_refusals:type_name -> slimfaas.v1.Refusal
+	79,  // 76: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	69,  // 77: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	84,  // 78: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
+	81,  // 79: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	93,  // 80: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	94,  // 81: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	95,  // 82: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	102, // 83: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	77,  // 84: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	9,   // 85: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	100, // 86: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	103, // 87: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	101, // 88: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	99,  // 89: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	98,  // 90: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	97,  // 91: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	10,  // 92: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	106, // 93: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	106, // 94: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	105, // 95: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 96: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 97: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	103, // 98: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	104, // 99: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 100: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	150, // 101: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	95,  // 102: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	108, // 103: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	95,  // 104: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	107, // 105: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	96,  // 106: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	102, // 107: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	96,  // 108: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	95,  // 109: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	117, // 110: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	115, // 111: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	116, // 112: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	116, // 113: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	126, // 114: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	125, // 115: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	125, // 116: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	119, // 117: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	118, // 118: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	121, // 119: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 120: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	124, // 121: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	95,  // 122: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	135, // 123: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	81,  // 124: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	134, // 125: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	154, // 126: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	133, // 127: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	132, // 128: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	130, // 129: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	129, // 130: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	128, // 131: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	128, // 132: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 133: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 134: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	131, // 135: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	131, // 136: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 137: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	137, // 138: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	136, // 139: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 140: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	141, // 141: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 142: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	155, // 143: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	145, // 144: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	147, // 145: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 146: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 147: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 148: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 149: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 150: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 151: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 152: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 153: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 154: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 155: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	151, // 156: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	156, // 157: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	109, // 158: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	82,  // 159: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	85,  // 160: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	86,  // 161: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	87,  // 162: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	89,  // 163: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	91,  // 164: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 165: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 166: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 167: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 168: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 169: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 170: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	127, // 171: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 172: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 173: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	153, // 174: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 175: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	110, // 176: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	83,  // 177: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	88,  // 178: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 179: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 180: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	90,  // 181: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	92,  // 182: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	165, // [165:183] is the sub-list for method output_type
+	147, // [147:165] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -12972,22 +13042,22 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[77].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[78].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[84].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[125].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[85].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[126].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[132].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[127].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[133].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   136,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

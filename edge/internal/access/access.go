@@ -84,6 +84,8 @@ type Caller struct {
 	// mayBeProxy is true if Addr forwards the request, and is a local proxy, or could be a named proxy that
 	// DNS does not show yet, or no longer. Its visitors must not get the permissions of its address.
 	mayBeProxy bool
+	// hasOwnForwardedFor is true if Addr itself has sent X-Forwarded-For, and not only a trusted proxy on its behalf.
+	hasOwnForwardedFor bool
 	// fromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
 	// permissions from its address, even if a function's replica has the same address.
 	fromWebPage bool
@@ -95,6 +97,8 @@ type Caller struct {
 	// callers that present an operator's API key.
 	isOperator         bool
 	onInternalListener bool
+	// onStackPort is true on the SLIMFAAS_URL of a local stack's trusted programs, under a name of the edge.
+	onStackPort bool
 	// mayBeRelay is true on a function's port, unless the peer is configured as a proxy.
 	mayBeRelay bool
 }
@@ -125,6 +129,7 @@ func (r Rules) Identify(request Request) Caller {
 	}
 	hostIsTrusted := (r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)) ||
 		isServiceHostOfProgram(request)
+	caller.onStackPort = request.OnStackPort && hostIsTrusted
 	isOnThisMachine := callerIs(IsLocalhost)
 	hasOperatorAddress := request.OnInternalListener && callerIs(r.isOperatorAddress)
 	caller.isLocal = isOnThisMachine && hostIsTrusted && !caller.mayBeProxy
@@ -245,7 +250,7 @@ func (r Rules) IsEdgeHost(host string) bool {
 // resolveForwardedFor finds the client address by walking X-Forwarded-For from right to left, for as long as
 // the current address is a trusted proxy. values are the header's values, in order.
 func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
-	caller := Caller{Addr: peer}
+	caller := Caller{Addr: peer, hasOwnForwardedFor: len(values) > 0}
 	caller.ViaTrustedProxy = r.TrustsProxy(caller.Addr)
 	if !caller.ViaTrustedProxy {
 		return caller
@@ -265,7 +270,8 @@ func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
 			}
 			caller.Addr = parseForwardedAddr(entry)
 			if !r.TrustsProxy(caller.Addr) {
-				caller.mayBeProxy = r.NamedProxies != nil && (hasMoreEntries || i > 0)
+				caller.hasOwnForwardedFor = hasMoreEntries || i > 0
+				caller.mayBeProxy = r.NamedProxies != nil && caller.hasOwnForwardedFor
 				return caller
 			}
 		}

@@ -184,6 +184,50 @@ func TestLocalProgramsAreInternalButNoOperators(t *testing.T) {
 	}
 }
 
+func TestForwardedCallOfReplicaPassesNoPrivateRule(t *testing.T) {
+	t.Parallel()
+	e := startEdge(t, "")
+	api, _ := e.Functions.Get("api")
+	replica, proxy := addressesOf(replicaHost)[0], addressesOf(proxyHost)[0]
+	loopback := netip.MustParseAddr("127.0.0.1")
+	trustsProxy := access.Rules{TrustedProxies: networksOf(proxyHost)}
+	for name, c := range map[string]struct {
+		rules                       access.Rules
+		peer                        netip.Addr
+		forwardedFor                []string
+		keys                        access.Keys
+		onStackPort, isLocalProcess bool
+		want                        access.Decision
+	}{
+		"an own call through a trusted proxy": {
+			rules: trustsProxy, peer: proxy, forwardedFor: []string{replica.String()}, want: access.Allow,
+		},
+		"a forwarded call through a trusted proxy": {
+			rules: trustsProxy, peer: proxy, forwardedFor: []string{"203.0.113.7, " + replica.String()},
+		},
+		"a replica in an internal network": {
+			rules: access.Rules{InternalNetworks: networksOf(replicaHost)},
+			peer:  replica, forwardedFor: []string{"203.0.113.7"},
+		},
+		"a replica with an operator key": {
+			peer: replica, forwardedFor: []string{"203.0.113.7"}, keys: access.Keys{IsOperator: true}, want: access.Allow,
+		},
+		"an own call at SLIMFAAS_URL": {peer: loopback, onStackPort: true, want: access.Allow},
+		// The visitors of a tunnel have a loopback address.
+		"a forwarded call at SLIMFAAS_URL":    {peer: loopback, forwardedFor: []string{"127.0.0.1"}, onStackPort: true},
+		"a forwarded call of a local process": {peer: loopback, forwardedFor: []string{"127.0.0.1"}, isLocalProcess: true},
+	} {
+		caller := c.rules.Identify(access.Request{PeerAddr: c.peer, ForwardedFor: c.forwardedFor, OnStackPort: c.onStackPort})
+		p := access.NewPrincipal(caller, c.keys, access.Settings{}, e.Functions)
+		if c.isLocalProcess {
+			p.TrustLocalProcess()
+		}
+		if got := access.Decide(&p, access.Call, access.Resource{Function: api, Path: "/admin"}); got != c.want {
+			t.Errorf("%s: Decide() for a private path = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestTCPPortsAdmitThisMachineOnlyInLocalStack(t *testing.T) {
 	t.Parallel()
 	for _, isLocalStack := range []bool{false, true} {

@@ -15,7 +15,7 @@ const (
 	DenyNoKey                          // an API key is required
 	DenyKeyHolder                      // the API key is valid, but not for this function
 	DenyOtherAddress                   // the function serves external callers only at its own address
-	DenyPrivatePath                    // the subscription is public, but a rule makes the path private
+	DenyPrivatePath                    // the subscription admits the publisher, but a rule makes the path private
 	DenyOtherNamespace                 // the event is for another namespace
 	Allow
 )
@@ -107,9 +107,9 @@ func decideCall(p *Principal, r Resource) Decision {
 		return DenyOtherAddress
 	}
 	switch {
-	case isPublic && !needsKey, p.isInternalTo(r.Function):
+	case isPublic && !needsKey, p.passesRulesOf(r.Function):
 		return Allow
-	case !isPublic && !p.relaysTo(r.Function):
+	case !isPublic && !p.isInternalTo(r.Function) && !p.relaysTo(r.Function):
 		return Deny
 	case !isPublic && hasPrivateRule(spec, r.Path):
 		return Deny
@@ -133,7 +133,7 @@ func decideConnect(p *Principal, r Resource) Decision {
 // decideStoredCall requires the same permission and key as making the call.
 func decideStoredCall(p *Principal, r Resource) Decision {
 	switch {
-	case p.isInternalTo(r.Function):
+	case p.passesRulesOf(r.Function):
 		return Allow
 	case r.HasPrivatePath:
 		return Deny
@@ -165,9 +165,9 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 		return Deny
 	case !p.reaches(r.Function):
 		return DenyOtherNamespace
-	case p.isInternalTo(r.Function):
+	case p.passesRulesOf(r.Function):
 		return Allow
-	case subscription.Visibility != function.Public:
+	case subscription.Visibility != function.Public && !p.isInternalTo(r.Function):
 		return Deny
 	case r.Function.Spec().IsExplicitlyPrivate(r.Path):
 		return DenyPrivatePath

@@ -71,6 +71,7 @@ var callers = []caller{
 	{"untr", "a replica of an untrusted function", untrustedHost, nil},
 	{"away", "a replica in the namespace away", awayHost, nil},
 	{"relay", "a replica that passes on a browser's headers", replicaHost, fromPage},
+	{"fwd", "a replica that passes on X-Forwarded-For", replicaHost, []string{"X-Forwarded-For: 203.0.113.1"}},
 	{"stop", "a replica that is stopping", stoppingHost, nil},
 	{"repl", "a replica", replicaHost, nil},
 	{"job", "a job run", jobHost, nil},

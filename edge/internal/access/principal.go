@@ -14,6 +14,7 @@ type Settings struct {
 // A Directory is a read-only view of the addresses of replicas and job runs. *replica.Set implements it.
 type Directory interface {
 	Trusts(netip.Addr) bool
+	OwnerNameOf(netip.Addr) string
 	NamespaceOf(netip.Addr) string
 	NamespacesTrusting(netip.Addr) []string
 	DataNamespaceOf(netip.Addr) (namespace string, ok bool)
@@ -35,8 +36,11 @@ type Principal struct {
 
 	settings Settings
 	target   Target
-	// isOtherProcess is true if the connection is known not to be that of a local function or job run.
-	isOtherProcess bool
+	// hasOperatorKey is true if the principal is internal whatever its address is.
+	hasOperatorKey bool
+	// isLocalProcess is true if the connection is known to be that of a local function or job run, and isOtherProcess
+	// if it is known not to be.
+	isLocalProcess, isOtherProcess bool
 	// directory is consulted only when a decision depends on it, so that a public call costs no look-up.
 	directory Directory
 }
@@ -47,7 +51,13 @@ func NewPrincipal(caller Caller, keys Keys, settings Settings, directory Directo
 		caller.isOperator = true
 		caller.isInternal = true
 	}
-	return Principal{Caller: caller, KeyHolder: keys.Holder, settings: settings, directory: directory}
+	return Principal{
+		Caller:         caller,
+		KeyHolder:      keys.Holder,
+		settings:       settings,
+		hasOperatorKey: keys.IsOperator,
+		directory:      directory,
+	}
 }
 
 // TCPPrincipal returns the client of a TCP port. A trusted proxy has no permissions there, because it cannot say for
@@ -86,7 +96,11 @@ func (p *Principal) RuleOutLocalProcess() { p.isOtherProcess = true }
 
 // TrustLocalProcess records that the principal's connection is that of a trusted local function or a job run. What it
 // forwards for a web page or another machine stays external.
-func (p *Principal) TrustLocalProcess() { p.isInternal = p.isInternal || p.MayBeLocalProcess() }
+func (p *Principal) TrustLocalProcess() {
+	if p.MayBeLocalProcess() {
+		p.isInternal, p.isLocalProcess = true, true
+	}
+}
 
 // isTrustedReplica reports whether the principal is a job run, or a replica of a trusted function.
 func (p *Principal) isTrustedReplica() bool {

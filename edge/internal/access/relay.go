@@ -13,15 +13,23 @@ func hasPrivateRule(spec *function.Specification, path string) bool {
 	return spec.HasUnclearRules || spec.IsExplicitlyPrivate(path)
 }
 
-// RelayBypassesRule reports whether a call that a replica relays meets a private path or a required key. Such a rule
-// stops only browsers there, because the requests of other clients cannot be told from the replica's own.
-// It must follow MarkIfRelaying.
-func (p *Principal) RelayBypassesRule(r Resource) bool {
-	asBrowser := Principal{Caller: p.Caller, KeyHolder: p.KeyHolder}
-	asBrowser.fromWebPage = true
-	asBrowser.isInternal = p.isOperator // on a port, only by an operator key
-	return p.mayBeProxy && p.relaysTo(r.Function) && Decide(&asBrowser, Call, r) != Allow
+// ForwardsTo reports whether the principal is a replica or job run that is internal to f, but passes another caller's
+// request on. Its address then opens no path that a rule makes private, and replaces no API key.
+//
+// Only X-Forwarded-For shows that: the edge sets it on every request to a frontend, and proxies pass it on. Other signs
+// of a proxy, such as HTTP/1.0, are also those of a function's own calls.
+func (p *Principal) ForwardsTo(f Function) bool {
+	if !p.hasOwnForwardedFor || p.hasOperatorKey || !p.isInternalTo(f) {
+		return false
+	}
+	if p.onStackPort || p.isLocalProcess {
+		return true
+	}
+	return p.directory != nil && p.directory.OwnerNameOf(p.Addr) != ""
 }
+
+// passesRulesOf reports whether the private paths of f and its SlimFaas/RequireKey do not apply to the principal.
+func (p *Principal) passesRulesOf(f Function) bool { return p.isInternalTo(f) && !p.ForwardsTo(f) }
 
 // MarkIfRelaying makes ViaProxy true for a replica whose request looks like that of a proxy or a browser, and so may be
 // one of several users'. It grants nothing.

@@ -66,6 +66,7 @@ var readers = []reader{
 	{"untr", untrustedHost, nil, "", ""},
 	{"away", awayHost, nil, "", ""},
 	{"relay", replicaHost, fromPage, "", ""},
+	{"fwd", replicaHost, []string{"X-Forwarded-For: 203.0.113.1"}, "all", ""},
 	{"stop", stoppingHost, nil, "all", ""},
 	{"repl", replicaHost, nil, "all", ""},
 	{"job", jobHost, nil, "all", ""},

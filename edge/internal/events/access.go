@@ -23,6 +23,9 @@ func (p *Publisher) permittedSubscribers(
 	permitted = make([]*replica.Function, 0, len(subscribers))
 	for _, f := range subscribers {
 		decision := access.Decide(caller, access.ReachSubscriber, access.Resource{Function: f, Event: event, Path: path})
+		if decision == access.DenyPrivatePath && caller.ForwardsTo(f) {
+			f.RecordForwardedRefusal(caller.Addr, time.Now())
+		}
 		switch decision {
 		case access.Allow:
 			permitted = append(permitted, f)

@@ -1,40 +1,20 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// reportedByEdges returns the distinct entries of a list in the edges' access settings, sorted.
-func reportedByEdges(edges []Process, list func(*wire.AccessSettings) []string) (entries []string) {
-	for _, edge := range edges {
-		entries = append(entries, list(edge.Status.GetAccess())...)
-	}
-	slices.Sort(entries)
-	return slices.Compact(entries)
-}
-
-// relayIssues reports the functions whose private paths or keys do not stop the requests that a replica relays.
-func relayIssues(edges []Process) (issues []Issue) {
-	for _, name := range reportedByEdges(edges, (*wire.AccessSettings).GetRelayedPastRules) {
-		issues = append(issues, Issue{
-			Kind:     RelayBypassesRule,
-			Severity: Warning,
-			Function: name,
-			Text:     "Another function relays requests past a private path or the API key of " + name + ".",
-			Reason: "That function is an internal caller, so the rule stops only browsers. " +
-				"Any other client that can call it gets through.",
-			Remedy: "Move SlimFaas/PathsStartWithVisibility and SlimFaas/RequireKey to the frontend, and give " + name +
-				" SlimFaas/DefaultVisibility: Private.",
-		})
-	}
-	return issues
-}
-
 // keyFileIssues reports the lines of key files that the edges skip, and the files that they cannot read.
 func keyFileIssues(edges []Process) (issues []Issue) {
-	for _, problem := range reportedByEdges(edges, (*wire.AccessSettings).GetKeyFileProblems) {
+	var problems []string
+	for _, edge := range edges {
+		problems = append(problems, edge.Status.GetAccess().GetKeyFileProblems()...)
+	}
+	slices.Sort(problems)
+	for _, problem := range slices.Compact(problems) {
 		issues = append(issues, Issue{
 			Kind:     InvalidKeyFile,
 			Severity: Warning,
@@ -46,17 +26,47 @@ func keyFileIssues(edges []Process) (issues []Issue) {
 	return issues
 }
 
-// otherAddressNotes reports the functions that have refused external callers outside their own address. Any visitor can
-// cause that, so it does not fail the check.
+// refusalsOf returns one refusal for each function in a list of the edges' access settings, sorted by function. Any
+// visitor can cause a refusal, so it is only worth a note.
+func refusalsOf(edges []Process, list func(*wire.AccessSettings) []*wire.Refusal) (refusals []*wire.Refusal) {
+	for _, edge := range edges {
+		refusals = append(refusals, list(edge.Status.GetAccess())...)
+	}
+	slices.SortStableFunc(refusals, func(a, b *wire.Refusal) int { return cmp.Compare(a.GetFunction(), b.GetFunction()) })
+	return slices.CompactFunc(refusals, func(a, b *wire.Refusal) bool { return a.GetFunction() == b.GetFunction() })
+}
+
+// forwardedCallNotes reports the functions that have refused a replica because its request had X-Forwarded-For.
+func forwardedCallNotes(edges []Process) (notes []Issue) {
+	for _, refusal := range refusalsOf(edges, (*wire.AccessSettings).GetForwardedRefusals) {
+		name, caller := refusal.GetFunction(), refusal.GetCaller()
+		notes = append(notes, Issue{
+			Kind:     ForwardedCallRefused,
+			Severity: Note,
+			Function: name,
+			Text:     "In the last 24 hours, " + name + " has refused a request that " + caller + " sent with X-Forwarded-For.",
+			Reason: "With that header, a function's request counts as its visitor's. It passes no Private: rule, and " +
+				"needs the key that SlimFaas/RequireKey asks for.",
+			Remedy: "If " + caller + " makes this call for itself, as in server-side rendering, let it drop " +
+				"X-Forwarded-For. If it only relays visitors, the rule has done its job.",
+		})
+	}
+	return notes
+}
+
+// otherAddressNotes reports the functions that have refused external callers outside their own address.
 func otherAddressNotes(edges []Process) (notes []Issue) {
-	for _, name := range reportedByEdges(edges, (*wire.AccessSettings).GetCalledAtOtherAddress) {
+	for _, refusal := range refusalsOf(edges, (*wire.AccessSettings).GetOtherAddressRefusals) {
+		name := refusal.GetFunction()
 		notes = append(notes, Issue{
 			Kind:     CalledAtOtherAddress,
 			Severity: Note,
 			Function: name,
-			Text:     "In the last 24 hours, " + name + " has refused an external caller who did not use its own address.",
-			Reason:   "A function with a host name or a routed Service serves external callers only there.",
-			Remedy: "If the caller is yours, let it use that address. For async calls there, set SlimFaas/AsyncPaths. " +
+			Text: "In the last 24 hours, " + name + " has refused the external caller " + refusal.GetCaller() +
+				", who did not use its own address.",
+			Reason: "A function with a host name or a routed Service serves external callers only there.",
+			Remedy: "If the caller is yours, let it use " + cmp.Or(refusal.GetOwnAddress(), "that address") +
+				", or a port that you give the function with SlimFaas/Listen. For async calls, set SlimFaas/AsyncPaths. " +
 				"To keep /function and /async-function, set SlimFaas/RequireKey and give the caller a key.",
 		})
 	}

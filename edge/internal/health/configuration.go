@@ -80,8 +80,8 @@ func checkPermissions(in *Installation, _ time.Time) Check {
 func checkSecurity(in *Installation, _ time.Time) Check {
 	edges, unchecked := in.reporting(Edge)
 	check := Check{Summary: "API keys are configured, and data and workers are restricted", Unchecked: unchecked}
-	check.Issues = append(relayIssues(edges), keyFileIssues(edges)...)
-	check.Notes = otherAddressNotes(edges)
+	check.Issues = keyFileIssues(edges)
+	check.Notes = append(forwardedCallNotes(edges), otherAddressNotes(edges)...)
 	var exposed, local nameGroups[Kind]
 	var untrustedProxy string
 	for _, edge := range edges {

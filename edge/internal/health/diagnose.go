@@ -28,7 +28,7 @@ const (
 	CalledAtOtherAddress Kind = "called-at-other-address"
 	NoTrustedProxy       Kind = "no-trusted-proxy"
 	UnresolvedProxy      Kind = "unresolved-proxy"
-	RelayBypassesRule    Kind = "relay-bypasses-rule"
+	ForwardedCallRefused Kind = "forwarded-call-refused"
 	AmbiguousDNSName     Kind = "ambiguous-dns-name"
 	SharedDNSName        Kind = "shared-dns-name"
 	KeepsWaking          Kind = "wake-loop"

@@ -132,8 +132,6 @@ func TestDiagnose(t *testing.T) {
 				{Name: "shop/db", Problem: "stays closed", Remedy: "Restore its selector."},
 			}
 		}, "service-not-routed", "", "Service shop/db stays closed."},
-		"a relay bypasses a rule": {withAccess(&wire.AccessSettings{HasApiKeys: true, RelayedPastRules: []string{"shop"}}),
-			"relay-bypasses-rule", "", "API key of shop"},
 		"public data with keys": {withAccess(&wire.AccessSettings{PublicData: true, HasApiKeys: true}), "", "", ""},
 	} {
 		in := healthyInstallation()
@@ -155,6 +153,25 @@ func TestDiagnose(t *testing.T) {
 			!strings.Contains(fmt.Sprint(results), c.wantText) {
 			t.Errorf("%s: got kinds %q and unchecked %q, want %q, %q and the text %q in %v",
 				name, kinds, unchecked, c.wantKinds, c.wantUnchecked, c.wantText, results)
+		}
+	}
+}
+
+func TestRefusalsAreNotedWithTheirCallers(t *testing.T) {
+	t.Parallel()
+	in := healthyInstallation()
+	withAccess(&wire.AccessSettings{
+		HasApiKeys:           true,
+		ForwardedRefusals:    []*wire.Refusal{{Function: "api", Caller: "web"}},
+		OtherAddressRefusals: []*wire.Refusal{{Function: "shop", Caller: "172.18.0.9", OwnAddress: "shop.example"}},
+	})(in)
+	got := checkSecurity(in, now)
+	if len(got.Issues) != 0 || len(got.Notes) != 2 {
+		t.Fatalf("checkSecurity() = %+v, want two notes and no issue", got)
+	}
+	for _, want := range []string{"api has refused a request that web sent", "caller 172.18.0.9", "use shop.example"} {
+		if !strings.Contains(fmt.Sprint(got.Notes), want) {
+			t.Errorf("notes = %v, want %q in them", got.Notes, want)
 		}
 	}
 }

@@ -62,11 +62,11 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		if info.Port != nil {
 			noteRelay(r, info, f)
 		}
-		switch decision {
-		case access.Deny:
-		case access.DenyOtherAddress:
-			noteCallAtOtherAddress(r, info, f)
-		default: // a call that only lacks a key counts as a call of its function
+		if f != nil && decision != access.Allow {
+			recordRefusal(r, info, f, decision)
+		}
+		// A call that only lacks a key counts as a call of its function.
+		if decision != access.Deny && decision != access.DenyOtherAddress {
 			a.bindFunction(w, r, info, f)
 		}
 	}
@@ -74,6 +74,17 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 		RefuseAccess(w, action, decision)
 	}
 	return decision == access.Allow
+}
+
+// recordRefusal notes a refused call for `slimfaas doctor`, if the reason may surprise the owner of f.
+func recordRefusal(r *http.Request, info *RequestInfo, f *replica.Function, decision access.Decision) {
+	switch {
+	case r.Context().Err() != nil: // the event loop passes a refused request on, and its caller may then be recognized
+	case decision == access.DenyOtherAddress:
+		f.RecordOtherAddressRefusal(info.Caller.Addr, info.ReceivedAt)
+	case info.Caller.ForwardsTo(f) && !f.IsTCPOnly():
+		f.RecordForwardedRefusal(info.Caller.Addr, info.ReceivedAt)
+	}
 }
 
 // resolveAndDecide applies the policy to the resource that the route names. f is the function to call or wake, if any.

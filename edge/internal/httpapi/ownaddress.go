@@ -24,11 +24,3 @@ func (a *API) bypassesOwnAddress(r *http.Request, info *RequestInfo, f *replica.
 	}
 	return !a.Projects.AcceptsProjects() || !info.Caller.IsLocal()
 }
-
-// noteCallAtOtherAddress records a refusal for `slimfaas doctor`. The event loop passes a refused request on, and its
-// caller may then be recognized.
-func noteCallAtOtherAddress(r *http.Request, info *RequestInfo, f *replica.Function) {
-	if r.Context().Err() == nil {
-		f.RecordCallAtOtherAddress(info.ReceivedAt)
-	}
-}

@@ -25,21 +25,11 @@ func (a *API) describePort(request *access.Request, portConn *PortConn) (isFromR
 	return f.TrustsRelay(request.PeerAddr)
 }
 
-// noteRelay sets info.IsFromRelay for a call on a port of f, and records a bypassed rule for `slimfaas doctor`.
+// noteRelay sets info.IsFromRelay for a call on a port of f.
 func noteRelay(r *http.Request, info *RequestInfo, f *replica.Function) {
 	info.IsFromRelay = info.Caller.MayFor(access.Relay, f)
-	if !info.IsFromRelay {
-		return
-	}
-	info.Caller.MarkIfRelaying(hasProxyMarks(r)) // so that its users share no NTLM login
-	spec := f.Spec()
-	hasRules := spec.RequireKey || spec.HasUnclearRules || len(spec.PathsStartWithVisibility) > 0
-	if !hasRules {
-		return
-	}
-	resource := access.Resource{Function: f, Path: info.Subpath, IsPreflight: info.IsPreflight}
-	if info.Caller.RelayBypassesRule(resource) {
-		f.RecordRuleBypass()
+	if info.IsFromRelay {
+		info.Caller.MarkIfRelaying(hasProxyMarks(r)) // so that its users share no NTLM login
 	}
 }
 

@@ -51,9 +51,9 @@ func (e *Edge) ProcessStatus() *wire.ProcessStatus {
 	status.Access = proto.CloneOf(e.Status.Access)
 	status.Access.ProxyNames = e.Status.ProxyResolver.Status()
 	status.Access.UntrustedProxy = e.Status.API.UntrustedProxy()
-	status.Access.CalledAtOtherAddress = e.Functions.FunctionsCalledAtOtherAddress(time.Now())
+	status.Access.ForwardedRefusals = e.Functions.ForwardedRefusals(time.Now())
+	status.Access.OtherAddressRefusals = e.Functions.OtherAddressRefusals(time.Now())
 	status.Access.KeyFileProblems = slices.Concat(e.Status.API.CallerKeys.Problems(), e.Status.API.OperatorKeys.Problems())
-	status.Access.RelayedPastRules = e.Functions.FunctionsWithBypassedRules()
 	status.Wakers = e.Functions.Wakers()
 	return status
 }

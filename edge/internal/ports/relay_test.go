@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
@@ -16,6 +17,13 @@ import (
 )
 
 const frontend = "127.0.0.6"
+
+// servers are the three ways in which an edge serves a request.
+var servers = map[string]edgetest.Config{
+	"net/http":   {},
+	"event loop": {FastPath: true},
+	"fast path":  {ConfigureServer: func(o *httpserver.Options) { o.Plain = true }},
+}
 
 func (f *fixture) applyFrontend(annotations ...string) {
 	rec := record("frontend", 1)
@@ -54,10 +62,7 @@ func TestRelayKeepsThreeForwardingHeaders(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	for name, config := range map[string]edgetest.Config{
-		"net/http": {}, "event loop": {FastPath: true},
-		"fast path": {ConfigureServer: func(o *httpserver.Options) { o.Plain = true }},
-	} {
+	for name, config := range servers {
 		f := start(t, config)
 		grant := &wire.PortGrant{Port: freePort(t)}
 		f.open(record("backend", portOf(server.Listener.Addr().String()), grant))
@@ -101,7 +106,7 @@ func TestRelayedRequestsAndAccessRules(t *testing.T) {
 		annotations         []string
 		source, field, path string
 		wantStatus          int
-		wantWarning         bool
+		isReported          bool // doctor names the frontend
 	}{
 		{private, frontend, browser, "/", 200, false},
 		{private, frontend, "Sec-Fetch-Site: cross-site", "/", 200, false},
@@ -109,28 +114,63 @@ func TestRelayedRequestsAndAccessRules(t *testing.T) {
 		{private, external, "X-Forwarded-For: " + frontend, "/", 404, false},
 		{private, "127.0.0.1", browser, "/", 404, false}, // local processes share this address with browsers
 		{privatePath, frontend, browser, "/", 200, false},
-		{privatePath, frontend, browser, "/admin", 404, true},
-		{privatePath, frontend, browser, "/%41dmin", 404, true},
-		{privatePath, frontend, proxied, "/admin", 200, true},
+		{privatePath, frontend, browser, "/admin", 404, false},
+		{privatePath, frontend, browser, "/%41dmin", 404, false},
+		{privatePath, frontend, proxied, "/", 200, false},
+		{privatePath, frontend, proxied, "/admin", 404, true},
+		{privatePath, frontend, "X-Forwarded-For: ", "/admin", 404, true},
 		{privatePath, frontend, own, "/admin", 200, false},
-		{keyed, frontend, browser, "/", 401, true},
-		{keyed, frontend, proxied, "/", 200, true},
+		{privatePath, frontend, "X-Real-Ip: 192.0.2.7", "/admin", 200, false},
+		{privatePath, frontend, "Via: 1.1 frontend", "/admin", 200, false},
+		{privatePath, internal, proxied, "/admin", 200, false}, // a gateway that is no replica
+		{keyed, frontend, browser, "/", 401, false},
+		{keyed, frontend, proxied, "/", 401, true},
 		{keyed, frontend, own, "/", 200, false},
-		{[]string{"PathsStartWithVisibility", "Private:/*/admin"}, frontend, browser, "/x/admin", 404, true},
-		{[]string{"RequireKeys", "true"}, frontend, browser, "/", 404, true},
+		{[]string{"PathsStartWithVisibility", "Private:/*/admin"}, frontend, browser, "/x/admin", 404, false},
+		{[]string{"PathsStartWithVisibility", "Private:/*/admin"}, frontend, proxied, "/x/admin", 404, true},
+		{[]string{"RequireKeys", "true"}, frontend, browser, "/", 404, false},
+		{[]string{"RequireKeys", "true"}, frontend, proxied, "/", 404, true},
 	} {
 		grant := &wire.PortGrant{Port: freePort(t)}
 		name := fmt.Sprint("backend-", i)
 		f.open(record(name, web, grant), c.annotations...)
 		status, _ := f.get(f.client(c.source), grant.Port, c.path, c.field)
-		warns := slices.Contains(f.Functions.FunctionsWithBypassedRules(), name)
-		if status != c.wantStatus || warns != c.wantWarning {
-			t.Errorf("%+v: status %d, warning %v", c, status, warns)
+		isReported := slices.ContainsFunc(f.Functions.ForwardedRefusals(time.Now()), func(r *wire.Refusal) bool {
+			return r.GetFunction() == name && r.GetCaller() == "frontend"
+		})
+		if status != c.wantStatus || isReported != c.isReported {
+			t.Errorf("%q, %s from %s with %q: status, reported = %d, %t, want %d, %t",
+				c.annotations, c.path, c.source, c.field, status, isReported, c.wantStatus, c.isReported)
 		}
 		f.apply(record(name, web), private...)
 	}
-	if names := f.Functions.FunctionsWithBypassedRules(); len(names) > 0 {
-		t.Errorf("the warnings for %v outlive their rules", names)
+	if got := f.Functions.ForwardedRefusals(time.Now()); len(got) > 0 {
+		t.Errorf("refusals after the rules were removed = %v, want none", got)
+	}
+}
+
+// A frontend may send its own calls and its visitors' on one connection, whose identity the edge caches.
+func TestForwardedCallOnConnectionOfOwnCalls(t *testing.T) {
+	t.Parallel()
+	web := startWeb(t, "web")
+	for name, config := range servers {
+		f := start(t, config)
+		f.applyFrontend()
+		grant := &wire.PortGrant{Port: freePort(t)}
+		f.open(record("backend", web, grant), "PathsStartWithVisibility", "Private:/admin")
+		client := f.client(frontend)
+		for port, path := range map[uint32]string{grant.Port: "/admin", portOf(f.Addr): "/function/backend/admin"} {
+			for range 3 {
+				for range 5 { // the event loop needs an established connection to the replica
+					if got, _ := f.get(client, port, path); got != http.StatusOK {
+						t.Fatalf("%s: status of the frontend's own call to %s = %d, want 200", name, path, got)
+					}
+				}
+				if got, _ := f.get(client, port, path, "X-Forwarded-For: 192.0.2.7"); got != http.StatusNotFound {
+					t.Fatalf("%s: status of a forwarded call to %s = %d, want 404", name, path, got)
+				}
+			}
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 // addressOwner describes the replica or job run (one execution of a job) that has an IP address. It is used
 // to identify callers.
 type addressOwner struct {
+	name                  string // of its record in the function table
 	namespace             string
 	isTrusted             bool   // a replica of a Trusted function, or a job run
 	systemNamespace       string // the namespace that SlimFaas runs in; empty if the record names none
@@ -83,6 +84,7 @@ func (snapshot *functionSnapshot) ownersByAddress() iter.Seq2[netip.Addr, addres
 					continue // a local process shares its address with every program of the machine
 				}
 				owner := addressOwner{
+					name:                  record.GetName(),
 					namespace:             record.GetNamespace(),
 					isTrusted:             snapshot.spec.DefaultTrust == function.Trusted,
 					systemNamespace:       record.GetOwnNamespace(),
@@ -134,6 +136,14 @@ func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
 	return slices.DeleteFunc(slices.Clone(owners), func(owner addressOwner) bool {
 		return (owner.isStopping && isReassigned) || (owner.expiresUnixMs != 0 && now >= owner.expiresUnixMs)
 	})
+}
+
+// OwnerNameOf returns the name of the function or job whose replica or run has addr, or "" if there is none.
+func (s *Set) OwnerNameOf(addr netip.Addr) string {
+	if owners := s.ownersOf(addr); len(owners) > 0 {
+		return owners[0].name
+	}
+	return ""
 }
 
 // TrustsRelay reports whether addr belongs to a replica that the function trusts, and to nobody else. No user's

@@ -28,8 +28,9 @@ type Function struct {
 	snapshot           atomic.Pointer[functionSnapshot]
 	roundRobinCounter  atomic.Uint32 // rotates among replicas that are equally loaded
 	lastWakeCall       atomic.Pointer[wakeCall]
-	lastBypass         atomic.Pointer[ruleBypass]
-	refusedAtUnixMs    atomic.Int64 // see RecordCallAtOtherAddress
+
+	// The last refusals that `slimfaas doctor` reports.
+	lastForwardedRefusal, lastOtherAddressRefusal atomic.Pointer[refusal]
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

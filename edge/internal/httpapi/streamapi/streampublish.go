@@ -35,6 +35,9 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 		return
 	}
 	s.awaitPublisher(r, info)
+	if !s.checkForwardedMessage(w, r, info) {
+		return
+	}
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
 		return
@@ -72,6 +75,24 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	if mayBeReplica && dependsOnPublisher(functions, info) {
 		s.api.AwaitAddress(r, info)
 	}
+}
+
+// checkForwardedMessage refuses a message that a replica forwards to a subscriber's private path. A stored message says
+// only that its publisher was internal, so this cannot wait for the delivery.
+func (s *Routes) checkForwardedMessage(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) bool {
+	if r.Header["X-Forwarded-For"] == nil || info.Caller.Kind() != wire.CallerKind_CALLER_KIND_INTERNAL {
+		return true
+	}
+	name, _, _ := streams.SplitName(info.Name)
+	for _, f := range s.api.Functions.All() {
+		_, isSubscribed := f.Spec().StreamSubscription(name)
+		if isSubscribed && f.Spec().IsExplicitlyPrivate(info.Subpath) && info.Caller.ForwardsTo(f) {
+			f.RecordForwardedRefusal(info.Caller.Addr, info.ReceivedAt)
+			streams.WriteProblem(w, streams.NotFound())
+			return false
+		}
+	}
+	return true
 }
 
 // dependsOnPublisher reports whether a message might be delivered differently if its publisher were a replica.
