@@ -58,7 +58,6 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 			"/async-function/closed/x", "/async-function/open/admin", "/async-function/open//admin",
 			"/async-function/open/%61dmin", "/ASYNC-FUNCTION/open/Admin",
 			"/publish-event/inside", "/publish-event/inside/x", "/explain/open", "/cluster",
-			"/async-function-callback/closed/01890000-0000-7000-8000-000000000000/success",
 		}
 		forgedHeaderSets := [][]string{
 			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"},
@@ -69,7 +68,7 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 		requestsBefore := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed"))
 		for _, target := range privateTargets {
 			method := "GET"
-			if strings.Contains(target, "callback") || strings.Contains(target, "publish") {
+			if strings.Contains(target, "publish") {
 				method = "POST"
 			}
 			for _, headers := range forgedHeaderSets {

@@ -110,7 +110,7 @@ func testStreamDelivery(s streamClient) {
 
 func testStreamCallbacks(s streamClient) {
 	external := s.on(plainEdge, asExternal)
-	for stream, externalStatus := range map[string]int{"callbacks": 200, "private-callbacks": 404} {
+	for _, stream := range []string{"callbacks", "private-callbacks"} {
 		id := s.publish("/publish-stream/" + stream + "?patient=202")
 		elementID := s.awaitAttempts("patient", id, 1)[0].header.Get("SlimFaas-Element-Id")
 		s.awaitSubscription(stream, "patient", func(sub streams.Subscription) bool {
@@ -119,12 +119,7 @@ func testStreamCallbacks(s streamClient) {
 		s.expect(409, "DELETE /data/streams/"+stream)
 		external.expect(404, "GET /async-calls/"+elementID)
 		external.expect(404, "DELETE /async-calls/"+elementID)
-		callback := "POST /async-function-callback/patient/" + elementID + "/success"
-		external.expect(externalStatus, callback)
-		if externalStatus != http.StatusOK {
-			s.expect(200, "GET /data/streams/"+stream+"/functions/patient", `"WaitingForCallbackCount":1`)
-			s.expect(200, callback)
-		}
+		external.expect(200, "POST /async-function-callback/patient/"+elementID+"/success")
 		s.awaitAcknowledged(stream, "patient", id)
 	}
 }

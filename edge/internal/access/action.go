@@ -16,7 +16,8 @@ const (
 	ReadStatus     Action = iota + 1 // read the overview, the functions' status or health
 	ReadMetrics                      // read /metrics
 	LoadDashboard                    // load the dashboard's static files
-	Call                             // call a path of a function, or report the result of an async call
+	Call                             // call a path of a function
+	ReportResult                     // report the result of an async call, whose secret ID is the only permission needed
 	FindCall                         // look up an async call, for ManageCall or ReadResult
 	Wake                             // wake a function, or all functions
 	Publish                          // publish an event or a stream message, whoever may then receive it
@@ -34,7 +35,6 @@ const (
 	Relay            // pass X-Forwarded-For, -Proto and -Host on to a function, as a replica
 	ManageCall       // read the status of an async call, or cancel it
 	ReadResult       // read the stored response to an async call
-	ReportAnyMessage // report the result of a stream message, even if the stream is private
 	ReachSubscriber  // have an event delivered to a function
 	DeliverMessage   // have an external publisher's stream message delivered to a function
 	DelayFreely      // delay an async call beyond EDGE_KEYLESS_MAX_DELAY

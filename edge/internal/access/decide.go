@@ -34,7 +34,7 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return Allow
 	}
 	switch action {
-	case ReadStatus, FindCall, ListJobs:
+	case ReadStatus, FindCall, ReportResult, ListJobs:
 		return Allow
 	case ReadMetrics:
 		return allowIf(p.onInternalListener || p.isInternalToAny())
@@ -50,8 +50,6 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return decideConnect(p, r)
 	case ManageCall, ReadResult:
 		return decideStoredCall(p, r)
-	case ReportAnyMessage:
-		return allowIf(p.isInternalTo(r.Function))
 	case Wake, ManageRuns, Publish, StartRuns, DelayFreely:
 		return requireKeyIfExternal(p, r.Function)
 	case ReachSubscriber:

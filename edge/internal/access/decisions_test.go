@@ -25,6 +25,10 @@ type row struct {
 
 func calls(path string) string { return "/function/" + path + ", POST /async-function/" + path }
 
+func callback(name, id string) string {
+	return "/async-function-callback/" + name + "/" + id + "/success"
+}
+
 func ownEntrances(name string) []entrance {
 	return []entrance{{"host", name}, {"port", name}, {"service", name}}
 }
@@ -79,10 +83,9 @@ var rows = []row{
 	{title: "Read the result of a call to a public path", requests: "/async-calls/" + callID("shop/x") + "/result"},
 	{title: "... to a private path", requests: "/async-calls/" + callID("shop/admin") + "/result"},
 	{title: "... to a private function", requests: "/async-calls/" + callID("vault/x") + "/result"},
-	{title: "Report a result for a public function",
-		requests: "/async-function-callback/shop/" + callID("shop/x") + "/success"},
-	{title: "... for a private function or stream", requests: "/async-function-callback/vault/" + callID("vault/x") +
-		"/success, /async-function-callback/shop/" + deliveryID + "/success"},
+	{title: "Report a result for any function or stream, with the call's ID",
+		requests: callback("shop", callID("shop/x")) + ", " + callback("vault", callID("vault/x")) + ", " +
+			callback("keyed", callID("keyed/x")) + ", " + callback("nothing", anyID) + ", " + callback("shop", deliveryID)},
 
 	{title: "Reach a public subscription with an event", requests: "/publish-event/shop/x, POST /publish-event/vault/x"},
 	{title: "... at an explicitly private path",

@@ -84,7 +84,7 @@ func (e *edge) registerRoutes(isOpen bool) {
 		AllowAnyone:      isOpen,
 		OnPublicListener: true,
 	})
-	e.registerAsync(queue, streamRoutes)
+	e.registerAsync(queue)
 	e.registerEvents()
 	jobapi.Register(e.API, jobapi.Routes{Queue: queue, Log: discardLog})
 }
@@ -134,7 +134,7 @@ func (e *edge) storedCall(id []byte) *wire.Call {
 	return call
 }
 
-func (e *edge) registerAsync(queue fakeQueue, streamRoutes *streamapi.Routes) {
+func (e *edge) registerAsync(queue fakeQueue) {
 	asyncapi.Register(e.API, asyncapi.Routes{
 		Enqueuer:         queue,
 		Queue:            queue,
@@ -142,7 +142,6 @@ func (e *edge) registerAsync(queue fakeQueue, streamRoutes *streamapi.Routes) {
 		MaxBodyBytes:     1 << 20,
 		MaxKeylessDelay:  time.Hour,
 		Log:              discardLog,
-		Streams:          streamRoutes,
 	})
 }
 

@@ -146,7 +146,7 @@ func (a *App) registerStatusRoutes(metricsHandler http.Handler) {
 // registerAsyncRoutes registers the routes of async calls, and those of streams, whose messages become async calls.
 func (a *App) registerAsyncRoutes(uploader *async.Uploader, longPollSlots *quota.Pool) {
 	options := a.options
-	streamRoutes := &streamapi.Routes{
+	streamapi.Register(a.api, &streamapi.Routes{
 		IsAdministrationPublic: options.Data.areStreamsPublic(a.log),
 		Queue:                  a.queueClient,
 		Uploader:               uploader,
@@ -154,13 +154,11 @@ func (a *App) registerAsyncRoutes(uploader *async.Uploader, longPollSlots *quota
 		UploadSlots:            a.newSlots("message uploads", options.Async.MaxUploads),
 		DownloadSlots:          a.newSlots("message downloads", options.Data.MaxFileTransfers),
 		Log:                    a.log,
-	}
-	streamapi.Register(a.api, streamRoutes)
+	})
 	asyncapi.Register(a.api, asyncapi.Routes{
 		Enqueuer:         async.Enqueuer{Queue: a.queueClient, Deliverer: a.asyncDeliverer},
 		Uploader:         uploader,
 		Queue:            a.queueClient,
-		Streams:          streamRoutes,
 		LongPollSlots:    longPollSlots,
 		SubmissionBudget: a.newSubmissionBudget(),
 		UploadBudget:     a.uploadBudget,

@@ -41,7 +41,8 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	action := info.Action(r.Method)
 	f, decision, ok := a.resolveAndDecide(w, r, info, action)
-	if ok && action == access.Call && f == nil && a.awaitWorkers(r) {
+	needsFunction := action == access.Call || action == access.ReportResult
+	if ok && needsFunction && f == nil && a.awaitWorkers(r) {
 		f, decision, ok = a.resolveAndDecide(w, r, info, action)
 	}
 	// The wait does not depend on whether the resource exists, so its duration reveals nothing.
@@ -51,11 +52,14 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	if !ok {
 		return false
 	}
+	if needsFunction && f == nil && !a.KnowsAllFunctions() {
+		RefuseFunctionTableNotSynced(w)
+		return false
+	}
+	if action == access.ReportResult && f != nil {
+		info.SetName(f.Name()) // and not info.Function, whose limits would reveal a private function
+	}
 	if action == access.Call {
-		if f == nil && !a.KnowsAllFunctions() {
-			RefuseFunctionTableNotSynced(w)
-			return false
-		}
 		if !checkPortGranted(w, f, info) {
 			return false
 		}
@@ -87,8 +91,8 @@ func recordRefusal(r *http.Request, info *RequestInfo, f *replica.Function, deci
 	}
 }
 
-// resolveAndDecide applies the policy to the resource that the route names. f is the function to call or wake, if any.
-// If ok is false, it has written the error response.
+// resolveAndDecide applies the policy to the resource that the route names. f is the function to call, wake or report
+// for, if any. If ok is false, it has written the error response.
 func (a *API) resolveAndDecide(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, action access.Action,
 ) (f *replica.Function, decision access.Decision, ok bool) {
@@ -99,7 +103,7 @@ func (a *API) resolveAndDecide(
 	switch {
 	case action == access.UseData:
 		resource.Namespace = data.ParseQuery(info.Query)["namespace"]
-	case action == access.Call, info.Family == route.WakeFunction:
+	case action == access.Call, action == access.ReportResult, info.Family == route.WakeFunction:
 		f, _ = a.FindFunction(info.Name)
 		if f == nil && !info.RoutedByHost { // workers keep a name with a namespace when namespaces cease to be apart
 			f = a.findWorkers(info.Name, info.Caller.Namespace())

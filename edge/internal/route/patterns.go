@@ -55,7 +55,7 @@ var patterns = []pattern{
 		literal:      "async-function-callback",
 		params:       3,
 		methods:      []string{"POST"},
-		action:       access.Call,
+		action:       access.ReportResult,
 	},
 	{
 		family:         PublishEvent,

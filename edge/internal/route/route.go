@@ -167,7 +167,8 @@ func (f Family) CallsFunction() bool { return patternByFamily[f].action == acces
 // request concerns only that function.
 func (f Family) NamesFunction() bool {
 	switch f {
-	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, Pause, DeadLetters, Activity, History, Savings:
+	case AsyncCallback, WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, Pause, DeadLetters, Activity,
+		History, Savings:
 		return true
 	}
 	return f.CallsFunction()

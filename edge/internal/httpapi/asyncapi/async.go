@@ -55,8 +55,6 @@ type Routes struct {
 	Enqueuer Enqueuer
 	Uploader Uploader
 	Queue    Queue
-	// Streams decides on the callbacks of stream messages.
-	Streams Streams
 	// LongPollSlots limits the number of requests that wait for a call to finish.
 	LongPollSlots *quota.Pool
 	// SubmissionBudget limits the number and memory of the calls that are being submitted at one time.
@@ -71,12 +69,6 @@ type Routes struct {
 	warnings           *httpapi.ThrottledLog
 	api                *httpapi.API
 	maxInlineBodyBytes int64 // in bytes; larger bodies are streamed to the queue
-}
-
-// Streams is the part of package streamapi that callbacks need.
-type Streams interface {
-	CheckPublic(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string) bool
-	WriteReadError(w http.ResponseWriter, r *http.Request, err error)
 }
 
 // Register registers /async-function, /async-function-callback and /async-calls/{id}.
@@ -280,15 +272,12 @@ func (a Routes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempoten
 }
 
 // serveCallback serves /async-function-callback/{function}/{id}/{status}, where a function reports the result
-// of an async call to which it has responded with 202. Like SlimFaas for .NET, it responds with 200 whether
-// or not the call exists.
+// of an async call to which it has responded with 202. The call's ID authorizes the request. The response is 200
+// whether or not the call and the function exist, and both take the same way through the queue, so it reveals nothing.
 func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 	id, err := callid.ParseElementID(info.Params[0])
 	if err != nil {
 		refuseInvalidCallID(w)
-		return
-	}
-	if !a.checkStreamCallback(w, r, info, id) {
 		return
 	}
 	status := info.Params[1]
@@ -300,7 +289,7 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 	defer cancel()
 	result, err := a.Queue.Do(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
 		Id:       id[:],
-		Function: info.Function.Name(),
+		Function: info.Name,
 		Success:  isSuccess,
 	}}})
 	if errors.Is(err, queueclient.ErrNotFoundOnRetry) { // recorded by an earlier attempt, or ignored
@@ -308,7 +297,7 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 		return
 	}
 	if err != nil {
-		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)
+		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Name, "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not confirm the callback. It is safe to send it again."))
 		return
@@ -316,34 +305,13 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL,
 		wire.Code_CODE_INVALID:
-		a.Log.Warn("callback refused", "call", id.String(), "fn", info.Function.Name(), "code", code.String(),
+		a.Log.Warn("callback refused", "call", id.String(), "fn", info.Name, "code", code.String(),
 			"detail", result.GetDetail())
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not record the callback. It is safe to send it again."))
 	default: // recorded, or ignored because the call is unknown, finished or belongs to another function
 		w.WriteHeader(http.StatusOK)
 	}
-}
-
-// checkStreamCallback reports whether the caller may report the result of a call, and refuses the request if not. Only
-// internal callers may do so for a message of a private stream, even if the function is public.
-func (a Routes) checkStreamCallback(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, id callid.ID,
-) bool {
-	if !id.IsStreamDelivery() || info.Caller.MayFor(access.ReportAnyMessage, info.Function) {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
-	defer cancel()
-	found, err := a.Queue.GetCall(ctx, &wire.GetCallRequest{Id: id[:]})
-	if err != nil {
-		a.Streams.WriteReadError(w, r, err)
-		return false
-	}
-	if found.GetCall() == nil {
-		return true // the callback will be ignored
-	}
-	return a.Streams.CheckPublic(w, r, info, found.GetCall().GetStream())
 }
 
 // serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the path that was called.

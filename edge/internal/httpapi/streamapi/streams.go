@@ -200,18 +200,6 @@ func (s *Routes) refuseManualDelivery(
 	}
 }
 
-// CheckPublic reports whether a stream is open to an external caller, and refuses the request if not. It is if it is
-// public, or the caller turns out to be a local function.
-func (s *Routes) CheckPublic(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, stream string) bool {
-	return s.api.FindLocalProcess(r, info) ||
-		s.checkPublish(w, r, info, &wire.StreamRequest{Stream: stream, IsStoredName: true, Caller: &wire.StreamCaller{}})
-}
-
-// WriteReadError responds with a stream's error after a read from the queue has failed.
-func (s *Routes) WriteReadError(w http.ResponseWriter, r *http.Request, err error) {
-	s.writeQueueError(w, r, err, "")
-}
-
 // checkPublish asks the queue whether a caller may publish to a stream, and refuses the request if not.
 func (s *Routes) checkPublish(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.StreamRequest,

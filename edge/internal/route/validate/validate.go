@@ -60,7 +60,8 @@ func Check(request Request, limits Limits) (route.Route, Refusal) {
 	if r.Family == route.Unknown {
 		return r, NotFound()
 	}
-	if r.Family.CallsFunction() && !function.ValidName(strings.ToLower(r.Name)) { // worker names are case-insensitive
+	needsValidName := r.Family.CallsFunction() || r.Family == route.AsyncCallback
+	if needsValidName && !function.ValidName(strings.ToLower(r.Name)) { // worker names are case-insensitive
 		return r, NotFound()
 	}
 	if r.Family.AllowsMethod(request.Method) {

@@ -57,6 +57,7 @@ func TestCheck(t *testing.T) {
 		{"GET", "/function/fib", tooManyHeaders, 431},
 		{"GET", "/function/fib", oversizedHeader, 431},
 		{"GET", "/async-function-callback/fib/1/success", nil, 405},
+		{"POST", "/async-function-callback/f%ffb/1/success", nil, 404},
 		{"GET", "/wake-function/fib", nil, 0},
 		{"DELETE", "/wake-function/fib", nil, 405},
 		{"POST", "/status-functions", nil, 405},
