@@ -70,7 +70,8 @@ func startProxiedApps(t *testing.T, hosts ...string) proxiedApps {
 	for _, host := range hosts {
 		name, _, _ := strings.Cut(host, ".")
 		fmt.Fprintf(&functions, "  %s:\n    command: [%q, %q, %q]\n    annotations: "+
-			"{SlimFaas/Function: \"true\", SlimFaas/WaitingPage: \"true\", SlimFaas/Host: %s}\n",
+			"{SlimFaas/Function: \"true\", SlimFaas/WaitingPage: \"true\", SlimFaas/Host: %s, "+
+			"SlimFaas/NoWakePaths: /events}\n",
 			name, node, filepath.Join(apps.dir, "app.js"), filepath.Join(apps.dir, name), host)
 	}
 	apps.cluster = cluster.Start(t, cluster.Options{
@@ -129,7 +130,7 @@ func TestBrowserBehindNginx(t *testing.T) {
 			checkServiceWorker(t, browser{t, b.ctx}, apps, name)
 		})
 	}
-	t.Run("an EventSource of another origin reconnects", func(t *testing.T) {
+	t.Run("an EventSource of another origin reconnects to a listed path", func(t *testing.T) {
 		c := apps.cluster.With(t)
 		apps.letStart(t, "live")
 		c.Eventually(waitTimeout, "the function is paused", func() error {
@@ -149,6 +150,12 @@ func TestBrowserBehindNginx(t *testing.T) {
 		if _, _, err := c.Do(0, http.MethodDelete, "/pause/live", nil, nil); err != nil {
 			t.Fatal(err)
 		}
+		c.Eventually(waitTimeout, "another request wakes the function", func() error {
+			if status, body, _ := c.Get(0, "/function/live/"); status != http.StatusOK {
+				return fmt.Errorf("a call gets %d %s", status, body)
+			}
+			return nil
+		})
 		page.waitFor("it gets the application's event", "window.message === 'session=ok'")
 	})
 }

@@ -9,13 +9,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestEventSourceGetsNoErrorStatusDuringStop(t *testing.T) {
+func TestEventSourceKeepsReconnectingForGroupOrListedPath(t *testing.T) {
 	t.Parallel()
 	const origin = "http://localhost:3000"
 	for _, fastPath := range []bool{false, true} {
 		edge := edgetest.Start(t, edgetest.Config{FastPath: fastPath})
-		for _, record := range []*wire.FunctionRecord{{Name: "app", PausedBy: "app"}, {Name: "app", GroupHolder: "other"}} {
-			edge.Functions.Apply(record, &function.Specification{})
+		for record, spec := range map[*wire.FunctionRecord]*function.Specification{
+			{Name: "app", PausedBy: "app"}:      {NoWakePaths: []string{"verify"}},
+			{Name: "app", GroupHolder: "other"}: {},
+		} {
+			edge.Functions.Apply(record, spec)
 			for _, c := range []struct {
 				header                      http.Header
 				wantStatus                  int
@@ -41,5 +44,34 @@ func TestEventSourceGetsNoErrorStatusDuringStop(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// nginx's auth_request passes on the visitor's headers, and admits the visitor after any 2xx status.
+func TestEventSourceGetsNoSuccessInPlaceOfUnavailableFunction(t *testing.T) {
+	t.Parallel()
+	spec, problems := function.Parse("app", map[string]string{
+		"SlimFaas/NoWakeUserAgents": "bot", "SlimFaas/NoWakeHeaders": "X-Poll", "SlimFaas/NoWakePaths": "/other",
+	})
+	if len(problems) > 0 {
+		t.Fatalf("problems of the annotations = %v, want none", problems)
+	}
+	draining := []*wire.Replica{{Name: "a", State: wire.ReplicaState_REPLICA_STATE_DRAINING}}
+	for _, fastPath := range []bool{false, true} {
+		edge := edgetest.Start(t, edgetest.Config{FastPath: fastPath})
+		expect503 := func(record *wire.FunctionRecord, header http.Header) {
+			t.Helper()
+			edge.Functions.Apply(record, &spec)
+			header.Set("Accept", "text/event-stream")
+			header.Set("Cache-Control", "no-cache")
+			if got, _ := askApp(t, edge, http.MethodGet, header); got != http.StatusServiceUnavailable {
+				t.Errorf("%v with %v: status = %d, want 503", record, header, got)
+			}
+		}
+		for _, header := range []http.Header{{}, {"User-Agent": {"bot"}}, {"X-Poll": {"1"}}} {
+			expect503(&wire.FunctionRecord{Name: "app", PausedBy: "app"}, header)
+			expect503(&wire.FunctionRecord{Name: "app", StoppedBy: "app", StoppedAtUnixMs: 1}, header)
+		}
+		expect503(&wire.FunctionRecord{Name: "app", Replicas: draining}, http.Header{"Prefer": {"wait=0"}})
 	}
 }

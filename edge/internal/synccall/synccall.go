@@ -276,8 +276,7 @@ func (h *Handler) handleNoReplica(
 		h.writeWaitingPage(w, info)
 		return
 	}
-	isHeldBack := info.Function.GroupHolder() != "" || len(info.Function.DrainingReplicas()) > 0
-	if mayDeferEventSource(r) && (isKeptDown(err) || (isNotReady && isHeldBack)) {
+	if isNotReady && mayDeferEventSource(r) && awaitsGroup(info.Function) {
 		deferEventSource(w, r)
 		return
 	}
@@ -349,7 +348,7 @@ func (h *Handler) serveWithoutWake(
 	if !ok {
 		lease, ok = info.Function.TryLeaseNested(nestedOrigin(r, info))
 	}
-	if !ok && mayDeferEventSource(r) && info.Function.CanStart() {
+	if !ok && mayDeferEventSource(r) && keepsReconnecting(info) {
 		deferEventSource(w, r)
 		return
 	}
