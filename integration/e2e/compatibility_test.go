@@ -27,7 +27,7 @@ const asyncRetryConfigJSON = `{"DefaultAsync":{"TimeoutRetries":[1,1],"HttpStatu
 func compatibilityFunctions() []harness.Function {
 	return []harness.Function{
 		{Name: "fibonacci", Annotations: map[string]string{
-			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": asyncRetryConfigJSON,
+			"PathsStartWithVisibility": "Public:/compute,/noprefix,Private:/private", "Configuration": asyncRetryConfigJSON,
 			"TimeoutSecondBeforeSetReplicasMin": "600",
 		}},
 		{Name: "sleeper"}, {Name: "other"},

@@ -209,10 +209,10 @@ func TestEventsAndPaths(t *testing.T) {
 	}
 
 	spec = mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility",
-		"Private:/admin,/public, 0:/zero,Privat:/typo,/v1/items:batch,Public:")
+		"Private:/admin, 0:/zero,/public,/v1/items:batch,Privat:/typo,Public:")
 	rules := []function.PathRule{
-		{Path: "/admin", Visibility: function.Private}, {Path: "/public"}, {Path: "/zero"},
-		{Path: "/typo", Visibility: function.Private}, {Path: "/v1/items:batch"},
+		{Path: "/admin", Visibility: function.Private}, {Path: "/zero"}, {Path: "/public"},
+		{Path: "/v1/items:batch"}, {Path: "/typo", Visibility: function.Private},
 	}
 	if !slices.Equal(spec.PathsStartWithVisibility, rules) {
 		t.Errorf("rules %+v, want %+v", spec.PathsStartWithVisibility, rules)

@@ -140,6 +140,7 @@ func cutVisibilityPrefix(item string) (rest string, v Visibility, ok bool) {
 // keyspace events all contain colons.
 func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription {
 	items, _ := a.listItems(AnnotationSubscribeEvents)
+	a.warnPublicAfterPrivate(AnnotationSubscribeEvents, items, defaultValue)
 	var subscriptions []Subscription
 	for _, item := range items {
 		name, v, ok := cutVisibilityPrefix(item)
@@ -155,6 +156,20 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
 	}
 	return subscriptions
+}
+
+// warnPublicAfterPrivate warns about a list of subscriptions such as `Private:paid,refunded`, whose keyword seems to
+// cover more than one name.
+func (a annotationSet) warnPublicAfterPrivate(key string, items []string, defaultValue Visibility) {
+	lastKeyword := Public
+	for _, item := range items {
+		if _, visibility, ok := cutVisibilityPrefix(item); ok {
+			lastKeyword = visibility
+		} else if lastKeyword == Private && defaultValue == Public {
+			a.diag.addWarning("%[1]s: %[2]q is public, because Private: applies only to the name that follows it; "+
+				"write Private:%[2]s or Public:%[2]s", key, abbreviate(item))
+		}
+	}
 }
 
 // warnMisspelledVisibility warns about a subscription such as `Privat:news`, whose prefix resembles a

@@ -1,6 +1,7 @@
 package function
 
 import (
+	"slices"
 	"strings"
 	"unicode"
 
@@ -15,8 +16,9 @@ import (
 //	path    = ["/"] segment {"/" segment} ["*" | "/**"]
 //	segment = {letter | digit | "%" hex hex | one of -._~!$&'()+,;=:@}
 //
-// A path without a keyword is public. A segment must not look like a router's parameter or pattern, and a path must not
-// contain a keyword next to ":" or "=". Everything else is invalid, and is handled in rules_invalid.go.
+// A path without a keyword is public, unless a "Private" seems to cover it; see extendPrivate. A segment must not look
+// like a router's parameter or pattern, and a path must not contain a keyword next to ":" or "=". Everything else is
+// invalid, and is handled in rules_invalid.go.
 
 // parsedRule is one item of the list, split into keyword and path.
 type parsedRule struct {
@@ -42,6 +44,10 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 			rules = append(rules, PathRule{Path: r.rejoinedPrivatePath, Visibility: Private})
 		}
 		if r.problem == "" {
+			if r.noKeyword && r.visibility == Private {
+				a.diag.addWarning("%[1]s: %[2]q is made Private, because it is listed with a private path and has no keyword "+
+					"of its own; write Private:%[2]s or Public:%[2]s", key, abbreviate(r.path))
+			}
 			rules = append(rules, PathRule{Path: trimWildcard(r.path), Visibility: r.visibility})
 			continue
 		}
@@ -85,7 +91,29 @@ func parseRules(items []string) []parsedRule {
 		}
 		rules = append(rules, r)
 	}
+	extendPrivate(rules)
 	return rules
+}
+
+// extendPrivate makes the bare paths private that a keyword seems to cover: those after it, as in `Private:/a,/b`, and
+// those before one that follows its path, as in `/a,/b:Private`. The next keyword ends its reach.
+func extendPrivate(rules []parsedRule) {
+	isCovered := false
+	for i, r := range rules {
+		if isCovered && r.noKeyword {
+			rules[i].visibility = Private
+		} else {
+			isCovered = r.visibility == Private || r.mayBePrivate()
+		}
+	}
+	isCovered = false
+	for i, r := range slices.Backward(rules) {
+		if !r.noKeyword {
+			isCovered = r.visibility == Private && finalKeyword.MatchString(r.rawItem)
+		} else if isCovered {
+			rules[i].visibility = Private
+		}
+	}
 }
 
 // parseRule splits an item and checks it against the grammar.
@@ -140,6 +168,8 @@ func trimWildcard(path string) string {
 var (
 	// embeddedKeyword matches the keyword of another rule. A segment such as /private is an ordinary one.
 	embeddedKeyword = lazyregexp.MustCompile(`(?i)(private|public)\s*[:=]|[:=]\s*(private|public)\b`)
+	// finalKeyword matches the end of a private rule whose keyword follows its path.
+	finalKeyword = lazyregexp.MustCompile(`(?i)[:\s]private$`)
 	// badRelativeStart matches a first segment, written without a slash, that is an operator, a method or a host.
 	badRelativeStart = lazyregexp.MustCompile(`^([^\pL\pN._%/]|[^/]*[:=]|[^/]+\.\pL{2,}/)`)
 	// routerPattern matches segments of valid characters that are parameters or patterns (:id, $id, (group), .+, ...),

@@ -51,6 +51,18 @@ func TestPathRuleSpellings(t *testing.T) {
 		"Private:/*":                         {allProbedPaths, false},
 		"Private:/":                          {allProbedPaths, false},
 		"/admin,Public:":                     {"", true},
+		"Private:/admin,/secret":             {adminAndSecret, true},
+		"Private:/x, /admin, /secret*":       {adminAndSecret, true},
+		"private=/admin;/secret":             {adminAndSecret, true},
+		"Private:admin,secret":               {adminAndSecret, true},
+		"Private:/secret,/admin/{id}":        {adminAndSecret, true},
+		"Private:/admin/{id},/secret":        {adminAndSecret, true},
+		"Privat:/admin,/secret":              {adminAndSecret, true},
+		"/admin:Private,/secret":             {adminAndSecret, true},
+		"/secret,/x,/admin:Private":          {adminAndSecret, true},
+		"/secret,/admin Private":             {adminAndSecret, true},
+		"/secret,Private:/admin":             {adminOnly, false},
+		"Private:/admin,Public:/x,/secret":   {adminOnly, false},
 		"Private:/admin;v=1":                 {"", false},
 	} {
 		_, got := parseAndListPrivatePaths(value)
@@ -81,6 +93,26 @@ func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 			"\n") + strings.Join(items, pick(",", ", ", ";", "; ", "\n", "\r\n", " ,\n")) + pick("", ",", "\r\n", ";")
 		if _, paths := parseAndListPrivatePaths(value); !strings.Contains(paths, "/admin/x") {
 			t.Fatalf("%q leaves /admin public; private paths: %q", value, paths)
+		}
+	}
+}
+
+func TestPublicSubscriptionAfterPrivateOneIsReported(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{function.AnnotationSubscribeEvents, function.AnnotationSubscribeStream} {
+		for _, c := range []struct {
+			list, defaultVisibility string
+			wantWarnings            int
+		}{
+			{"Private:paid,refunded", "Public", 1},
+			{"Private:paid,refunded", "Private", 0},
+			{"Private:paid,Public:sent,refunded", "Public", 0},
+			{"refunded,Private:paid", "Public", 0},
+		} {
+			got := function.Warnings("f", map[string]string{key: c.list, "SlimFaas/DefaultVisibility": c.defaultVisibility})
+			if len(got) != c.wantWarnings {
+				t.Errorf("%s: %s, %s by default: warnings = %q, want %d", key, c.list, c.defaultVisibility, got, c.wantWarnings)
+			}
 		}
 	}
 }

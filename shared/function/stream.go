@@ -93,6 +93,7 @@ func (a annotationSet) readStreamValues(spec *Specification) {
 	maxAge := cmp.Or(a.readDuration(AnnotationStreamMaxAge), DefaultStreamMaxAge)
 	maxLength := a.whole(AnnotationStreamMaxLength, DefaultStreamMaxLength, atLeast(1, ""))
 	items := a.stringList(key)
+	a.warnPublicAfterPrivate(key, items, spec.DefaultVisibility)
 	for _, item := range items {
 		name, visibility, ok := cutVisibilityPrefix(item)
 		if !ok {

@@ -478,7 +478,7 @@ sections:
         description: |
           Overrides `DefaultVisibility` for paths that start with a prefix. The first matching rule applies, and case is ignored.
 
-          `Private:/admin` may also be written as `Private=/admin`, `/admin:Private` or `Private:/admin/*`. A path without a keyword is public. A prefix is literal: its segments may contain letters of any script, digits, percent escapes and `-._~!$&'()+,;=:@`. Route parameters (`{id}`, `:id`, `$id`), patterns, URLs and paths that contain another rule's keyword are invalid. Percent-encode such a character to match it literally. Invalid rules are reported and fail closed:
+          `Private:/admin` may also be written as `Private=/admin`, `/admin:Private` or `Private:/admin/*`. A path without a keyword is public, unless it continues a private rule: `Private:/a,/b` closes both paths, with a warning. A prefix is literal: its segments may contain letters of any script, digits, percent escapes and `-._~!$&'()+,;=:@`. Route parameters (`{id}`, `:id`, `$id`), patterns, URLs and paths that contain another rule's keyword are invalid. Percent-encode such a character to match it literally. Invalid rules are reported and fail closed:
 
           | Invalid rule | Effect |
           |---|---|
