@@ -1,6 +1,7 @@
 package function
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -152,6 +153,9 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 		if name == "" {
 			a.diag.addWarning("%s: %q has no event name", AnnotationSubscribeEvents, abbreviate(item))
 			continue
+		}
+		if strings.Contains(name, "*") || strings.HasSuffix(name, ".#") || strings.HasSuffix(name, ".>") {
+			a.warnPattern(AnnotationSubscribeEvents, name, "list each event by its name")
 		}
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
 	}
@@ -306,7 +310,25 @@ func (a annotationSet) pathPrefix(key, item string) string {
 	if path == "" && item != "/" {
 		a.diag.addWarning(`%s: %q has no path; use "/" for every path`, key, abbreviate(item))
 	}
+	a.warnPathPattern(key, item)
 	return path
+}
+
+// warnPathPattern warns about a path prefix that is written as a router's pattern, such as /hooks/* or /users/:id.
+func (a annotationSet) warnPathPattern(key, path string) {
+	prefix := ""
+	for segment := range strings.SplitAfterSeq(path, "/") {
+		if !isLiteralSegment(strings.ReplaceAll(strings.TrimSuffix(segment, "/"), " ", "%20")) {
+			a.warnPattern(key, path, "write a prefix such as "+abbreviate(cmp.Or(prefix, "/"))+
+				", which covers every path below it")
+			return
+		}
+		prefix += segment
+	}
+}
+
+func (a annotationSet) warnPattern(key, item, remedy string) {
+	a.diag.addWarning("%s: %q is compared literally, and not as a pattern; %s", key, abbreviate(item), remedy)
 }
 
 // readAsyncPaths reads SlimFaas/AsyncPaths as normalized path prefixes, and the response statuses given for
@@ -330,6 +352,9 @@ func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int
 func (a annotationSet) readNoWakeUserAgents() (userAgents []string, statuses map[string]int) {
 	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
 		userAgent, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
+		if strings.Contains(userAgent, "*") {
+			a.warnPattern(AnnotationNoWakeUserAgents, userAgent, "write a part of the header, such as bot")
+		}
 		userAgents = append(userAgents, userAgent)
 		statuses = withStatus(statuses, userAgent, status)
 	}
@@ -377,6 +402,7 @@ func (a annotationSet) readFilters(key string) []RequestFilter {
 		if !isHeader {
 			path, query, _ := strings.Cut(item, "?")
 			f.Path = NormalizePath(path)
+			a.warnPathPattern(key, path)
 			f.Query, f.Value, _ = strings.Cut(query, "=")
 			f.Value = strings.TrimSpace(f.Value)
 		}

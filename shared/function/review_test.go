@@ -52,6 +52,27 @@ func TestOnlyReviewWarnsOfSurprisingDefaults(t *testing.T) {
 	}
 }
 
+func TestPatternThatIsComparedLiterallyIsReported(t *testing.T) {
+	for lines, want := range map[string]string{
+		"AsyncPaths: /hooks/*":                                            "a prefix such as /hooks/,",
+		"AsyncPaths: /hooks/:id/paid=200":                                 "a prefix such as /hooks/,",
+		"AsyncPaths: /hooks\nAsyncExcept: /hooks/{id}?a":                  "AsyncExcept",
+		"NoWakePaths: GET:*.png":                                          "a prefix such as /,",
+		"NoWakePaths: /status?probe=1":                                    "literally",
+		"NoWakeUserAgents: *bot*":                                         "literally",
+		"SubscribeEvents: Private:order.*":                                "each event",
+		"SubscribeEvents: order.#":                                        "each event",
+		"AsyncPaths: /hooks/,/v1/items:batch,/my hooks,/a%2A,/orders;v=2": "",
+		"AsyncPaths: /hooks\nAsyncExcept: ?validationToken":               "",
+		"SubscribeEvents: s3:ObjectCreated:Put":                           "",
+	} {
+		got := strings.Join(Warnings("shop", annotationsOfLines(lines+"\nHost: shop.example.com")), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: warnings = %q, want %q", lines, got, want)
+		}
+	}
+}
+
 func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 	want := []ScheduledCall{{Schedule: "0 3 * * *", TimeZone: "UTC", Method: "POST", Path: "/a?b=c"}}
 	for _, c := range [][2]string{
