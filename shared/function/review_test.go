@@ -73,6 +73,20 @@ func TestPatternThatIsComparedLiterallyIsReported(t *testing.T) {
 	}
 }
 
+func TestRepeatedJSONFieldIsReported(t *testing.T) {
+	for lines, want := range map[string]string{
+		`Configuration: {"DefaultAsync":{"HttpTimeout":9},"DefaultAsync":{}}`:               "Configuration.DefaultAsync is repeated",
+		`Scale: {"Target":{"Concurrency":1,"Concurrency":2}}`:                               "Target.Concurrency is repeated",
+		`Schedules: [{"Schedule":"0 3 * * *","Path":"/a","Path":"/b"}]`:                     "Path is repeated",
+		`Configuration: {"DefaultAsync":{"HttpTimeout":9},"DefaultSync":{"HttpTimeout":9}}`: "",
+	} {
+		got := strings.Join(Warnings("shop", annotationsOfLines(lines)), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: warnings = %q, want %q", lines, got, want)
+		}
+	}
+}
+
 func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 	want := []ScheduledCall{{Schedule: "0 3 * * *", TimeZone: "UTC", Method: "POST", Path: "/a?b=c"}}
 	for _, c := range [][2]string{

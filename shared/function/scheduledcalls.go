@@ -81,6 +81,7 @@ func (a annotationSet) readScheduledCalls(isTCPOnly bool) (calls []ScheduledCall
 		}
 		return nil
 	}
+	warnRepeatedField(AnnotationSchedules, text, a.diag)
 	for i, value := range entries {
 		entry := newScheduleEntry(fmt.Sprintf("%s[%d]", AnnotationSchedules, i), value)
 		if _, hasPath := entry.get("Path"); !hasPath {

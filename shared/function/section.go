@@ -2,6 +2,7 @@ package function
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -19,8 +20,8 @@ import (
 const maxItems = 1000
 
 // section reads the fields of one JSON object by the rules of SlimFaas for .NET. Names are case-sensitive, so
-// encoding/json, which ignores case, only builds the generic tree. The last of duplicate names wins, and
-// unknown names cause a warning. A null object, array or string counts as absent. Numbers must be JSON
+// encoding/json, which ignores case, only builds the generic tree. The last of duplicate names wins. Those
+// and unknown names cause a warning. A null object, array or string counts as absent. Numbers must be JSON
 // numbers, but durations may also be strings with a unit.
 //
 // The accessors report an invalid value as a problem and return the default.
@@ -61,7 +62,17 @@ func parseJSONAnnotation(key, text string, diag *diagnostics) (section, bool) {
 		return s, false
 	}
 	s.fields = fields
+	warnRepeatedField(key, text, diag)
 	return s, true
+}
+
+// warnRepeatedField warns about the first name that an object in the valid JSON text has twice.
+func warnRepeatedField(key, text string, diag *diagnostics) {
+	_, err := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowInvalidUTF8(true)).ReadValue()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+		field := strings.Join(slices.Collect(syntax.JSONPointer.Tokens()), ".")
+		diag.addWarning("%s.%s is repeated, and only the last one applies; merge them", key, abbreviate(field))
+	}
 }
 
 func describeJSONError(err error) string {
