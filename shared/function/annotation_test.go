@@ -232,7 +232,7 @@ func TestParseReportsAllProblems(t *testing.T) {
 	spec, problems := function.Parse("Bad Name", map[string]string{
 		"SlimFaas/ReplicasMin":       "many",
 		"SlimFaas/DefaultVisibility": "Secret",
-		"SlimFaas/Configuration":     `{"DefaultSync":{"HttpTimeout":0},"DefaultAsync":{"HttpTimeout":"9","TimeoutRetries":[1,-2]}}`,
+		"SlimFaas/Configuration":     `{"DefaultSync":{"HttpTimeout":0},"DefaultAsync":{"HttpTimeout":"nine","TimeoutRetries":[1,-2]}}`,
 		"SlimFaas/Schedule":          `{"TimeZoneID":"Mars/Olympus"}`,
 		"SlimFaas/Scale":             `{`,
 		"SlimFaas/DependsOn":         "fine",

@@ -145,11 +145,11 @@ func TestConfiguration(t *testing.T) {
 			DefaultAsync:   defaultRetries,
 			DefaultPublish: defaultRetries,
 		}, `SlimFaas/Configuration.DefaultSync="7": expected a JSON object`},
-		{"number in quotes", `{"DefaultSync":{"HttpTimeout":"7"}}`, function.Configuration{
+		{"word for a number", `{"DefaultSync":{"HttpTimeout":"seven"}}`, function.Configuration{
 			DefaultSync:    sync{120},
 			DefaultAsync:   defaultRetries,
 			DefaultPublish: defaultRetries,
-		}, `HttpTimeout="\"7\"": expected a whole number of seconds, at least 1`},
+		}, `HttpTimeout="\"seven\"": expected a whole number of seconds, at least 1`},
 		{"decimal number", `{"DefaultSync":{"HttpTimeout":7.0}}`, function.Configuration{
 			DefaultSync:    sync{120},
 			DefaultAsync:   defaultRetries,

@@ -1,6 +1,7 @@
 package function
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -87,6 +88,22 @@ func TestRepeatedJSONFieldIsReported(t *testing.T) {
 	}
 }
 
+func TestQuotedNumberMeansTheNumber(t *testing.T) {
+	const lines = `Configuration: {"DefaultAsync":{"HttpTimeout":"600","TimeoutRetries":["0","5"],"HttpStatusRetries":["500"]}}
+Scale: {"ReplicaMax":"5","Target":{"QueueSeconds":"1.5"},"Triggers":[{"Query":"x","Threshold":"0.5"}]}`
+	got, problems := Parse("shop", annotationsOfLines(lines))
+	want, _ := Parse("shop", annotationsOfLines(regexp.MustCompile(`"([\d.]+)"`).ReplaceAllString(lines, "$1")))
+	if len(problems) > 0 || string(Encode(got)) != string(Encode(want)) {
+		t.Errorf("Parse() with quoted numbers = %s, %v, want %s", Encode(got), problems, Encode(want))
+	}
+	for _, threshold := range []string{`"NaN"`, `"Inf"`, `""`, `"5m"`, `true`} {
+		annotations := annotationsOfLines(`Scale: {"Triggers":[{"Query":"x","Threshold":` + threshold + `}]}`)
+		if _, problems := Parse("shop", annotations); len(problems) != 1 {
+			t.Errorf("problems with the threshold %s = %v, want one", threshold, problems)
+		}
+	}
+}
+
 func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 	want := []ScheduledCall{{Schedule: "0 3 * * *", TimeZone: "UTC", Method: "POST", Path: "/a?b=c"}}
 	for _, c := range [][2]string{
@@ -103,8 +120,13 @@ func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 		{`"ConcurrencyPolicy":"Allow"`, "Forbid"},
 		{`"Headers":{"Authorization":"secret"}`, "no headers"},
 	} {
-		annotations := annotationsOfLines(
-			`Schedules: [{"Schedule":"@daily","Path":"/x",` + c[0] + `},{"schedule":"0 3 * * *","path":"/a?b=c"}]`)
+		entry := c[0]
+		for name, value := range map[string]string{`"Schedule":`: `"@daily"`, `"Path":`: `"/x"`} {
+			if !strings.HasPrefix(c[0], name) {
+				entry += "," + name + value
+			}
+		}
+		annotations := annotationsOfLines(`Schedules: [{` + entry + `},{"schedule":"0 3 * * *","path":"/a?b=c"}]`)
 		spec, problems := Parse("shop", annotations)
 		if len(problems) > 0 {
 			t.Errorf("%s: problems of Parse() = %v, want none", c[0], problems)

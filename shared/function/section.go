@@ -21,8 +21,8 @@ const maxItems = 1000
 
 // section reads the fields of one JSON object by the rules of SlimFaas for .NET. Names are case-sensitive, so
 // encoding/json, which ignores case, only builds the generic tree. The last of duplicate names wins. Those
-// and unknown names cause a warning. A null object, array or string counts as absent. Numbers must be JSON
-// numbers, but durations may also be strings with a unit.
+// and unknown names cause a warning. A null object, array or string counts as absent. A number may be quoted,
+// and a duration may be a string with a unit.
 //
 // The accessors report an invalid value as a problem and return the default.
 type section struct {
@@ -212,26 +212,23 @@ func (b bounds) contains(n int) bool { return n >= b.min && n <= b.max }
 
 func atLeast(minimum int, unit string) bounds { return bounds{minimum, math.MaxInt32, unit} }
 
-// parseIntValue converts a decoded JSON value to an integer, and reports whether it is valid and within b.
-// The value must be a number or, if b has a time unit, a duration string.
-func parseIntValue(value any, b bounds) (int, bool) {
+// numberText returns the text of a decoded JSON number or string, and "" for any other value.
+func numberText(value any) string {
 	if number, ok := value.(json.Number); ok {
-		return b.parse(number.String())
+		return number.String()
 	}
-	if _, ok := parseDurationValue(value); !ok {
-		return 0, false
-	}
-	return b.parse(fmt.Sprint(value))
+	text, _ := value.(string)
+	return strings.TrimSpace(text)
 }
 
-// parseDurationValue parses a JSON string that holds a duration with a unit. A plain number must be a JSON
-// number.
-func parseDurationValue(value any) (time.Duration, bool) {
-	text, ok := value.(string)
-	if !ok || userinput.Unquote(text) == "0" {
-		return 0, false
-	}
-	return userinput.Duration(text, 0)
+// parseIntValue converts a decoded JSON value to an integer, and reports whether it is valid and within b.
+// The value must be a number or, if b has a time unit, a duration string.
+func parseIntValue(value any, b bounds) (int, bool) { return b.parse(numberText(value)) }
+
+// parseFloatValue converts a decoded JSON value to a finite number.
+func parseFloatValue(value any) (float64, bool) {
+	f, err := strconv.ParseFloat(numberText(value), 64)
+	return f, err == nil && !math.IsNaN(f) && !math.IsInf(f, 0)
 }
 
 // whole returns the whole number (integer) in the named field, or defaultValue if it is absent.
@@ -304,11 +301,8 @@ func (s section) decimal(name string) float64 {
 	if !ok {
 		return 0
 	}
-	number, ok := value.(json.Number)
-	if ok {
-		if f, err := number.Float64(); err == nil {
-			return f
-		}
+	if f, ok := parseFloatValue(value); ok {
+		return f
 	}
 	s.reportInvalid(name, value, "a number")
 	return 0
@@ -321,13 +315,11 @@ func (s section) positive(name, unit string) float64 {
 	if !ok || input == nil {
 		return 0
 	}
-	if d, ok := parseDurationValue(input); ok && d > 0 && timeUnits[unit] != 0 {
-		return d.Seconds() / timeUnits[unit].Seconds()
+	if f, ok := parseFloatValue(input); ok && f > 0 {
+		return f
 	}
-	if number, ok := input.(json.Number); ok {
-		if f, err := number.Float64(); err == nil && f > 0 {
-			return f
-		}
+	if d, ok := userinput.Duration(numberText(input), 0); ok && d > 0 && timeUnits[unit] != 0 {
+		return d.Seconds() / timeUnits[unit].Seconds()
 	}
 	s.reportInvalid(name, input, "a number above 0")
 	return 0

@@ -678,4 +678,4 @@ sections:
       | list | `a,b`, `a;b`, `["a", "b"]` | You can also write one item per line. |
       | host name | `shop.example.com` | Case, a scheme, a port and a trailing slash or dot are ignored. |
 
-      Kubernetes requires annotation values to be strings, so put numbers and booleans in quotes.
+      Kubernetes requires annotation values to be strings, so put numbers and booleans in quotes. Within JSON, a number may have quotes too, and a field that is repeated causes a warning.
