@@ -228,6 +228,37 @@ func TestForwardedCallOfReplicaPassesNoPrivateRule(t *testing.T) {
 	}
 }
 
+func TestStackPortServesAPagesCallAtAnotherAddress(t *testing.T) {
+	t.Parallel()
+	e := startEdge(t, "")
+	for _, c := range []struct {
+		function, path, host string
+		onStackPort          bool
+		want                 access.Decision
+	}{
+		{"shop", "/x", "127.0.0.1:31000", true, access.Allow},
+		{"shop", "/x", "127.0.0.1:30021", false, access.DenyOtherAddress},
+		{"shop", "/x", "rebound.example:31000", true, access.DenyOtherAddress},
+		{"shop", "/admin", "127.0.0.1:31000", true, access.Deny},
+		{"vault", "/x", "127.0.0.1:31000", true, access.Deny},
+		{"keyed", "/x", "127.0.0.1:31000", true, access.DenyNoKey},
+	} {
+		caller := access.Rules{IsLocalStack: true}.Identify(access.Request{
+			PeerAddr:     netip.MustParseAddr("127.0.0.1"),
+			ForwardedFor: []string{"127.0.0.1"},
+			Host:         c.host,
+			FetchSite:    "same-origin",
+			Origin:       "http://web.localhost:30021",
+			OnStackPort:  c.onStackPort,
+		})
+		p := access.NewPrincipal(caller, access.Keys{}, access.Settings{}, e.Functions)
+		f, _ := e.Functions.Get(c.function)
+		if got := access.Decide(&p, access.Call, access.Resource{Function: f, Path: c.path, BypassesOwnAddress: true}); got != c.want {
+			t.Errorf("Decide() for %s%s at %s = %v, want %v", c.function, c.path, c.host, got, c.want)
+		}
+	}
+}
+
 func TestTCPPortsAdmitThisMachineOnlyInLocalStack(t *testing.T) {
 	t.Parallel()
 	for _, isLocalStack := range []bool{false, true} {

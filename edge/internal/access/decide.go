@@ -99,7 +99,8 @@ func decideCall(p *Principal, r Resource) Decision {
 	needsKey := spec.RequireKey && !r.IsPreflight
 	// A proxy may ask for a login only at the function's own address. A required key protects it at every address.
 	if isPublic && r.BypassesOwnAddress && !spec.RequireKey {
-		if p.isOperator || p.isInternalTo(r.Function) {
+		// No public proxy leads to a stack's port, but a development server does, with its browser's headers.
+		if p.isOperator || p.onStackPort || p.isInternalTo(r.Function) {
 			return Allow
 		}
 		return DenyOtherAddress
