@@ -325,7 +325,7 @@ func (s defaultStack) checkOwnAddress(t *testing.T, keepsLocalhostName bool) {
 			t.Errorf("%s: got %d %s, want the function's response: %t", name, status, body, c.isServed)
 		}
 	}
-	const want = "wiki has refused an external caller"
+	const want = "wiki has refused the external caller 127.0.0.1"
 	if output, _ := s.runCommand(t, "doctor"); !strings.Contains(output, want) { // it may fail for the missing API keys
 		t.Errorf("slimfaas doctor printed %s, want %q", output, want)
 	}

@@ -35,6 +35,9 @@ func (r Rules) IsCurrent(caller *Caller) bool {
 // ViaProxy reports whether the caller's connection may carry the requests of other users too.
 func (c *Caller) ViaProxy() bool { return c.ViaTrustedProxy || c.mayBeProxy }
 
+// IsFromWebPage reports whether the request comes, or may come, from a web page.
+func (c *Caller) IsFromWebPage() bool { return c.fromWebPage }
+
 // IsLocal reports whether the caller seems to be on this machine. It grants nothing.
 func (c *Caller) IsLocal() bool { return c.isLocal }
 

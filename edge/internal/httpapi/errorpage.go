@@ -61,7 +61,7 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 }
 
 // directionsFor tells an external caller on this machine where private things are served. The text is the same for
-// what does not exist.
+// what does not exist. A browser gets no address, because the internal listener refuses the requests of web pages too.
 func (w *responseWriter) directionsFor(p problem.Problem) string {
 	if w.info == nil {
 		return ""
@@ -70,7 +70,11 @@ func (w *responseWriter) directionsFor(p problem.Problem) string {
 	if address == "" || (p.Status != http.StatusNotFound && p.Status != http.StatusUnauthorized) {
 		return ""
 	}
-	return "This port serves only what is public. On this machine, " + address + " serves the rest."
+	const onlyPublic = "This port serves only what is public."
+	if w.info.Caller.IsFromWebPage() || IsNavigation(w.requestHeader) {
+		return onlyPublic
+	}
+	return onlyPublic + " On this machine, " + address + " serves the rest."
 }
 
 // IsNavigation reports whether a browser will show the response as a document.

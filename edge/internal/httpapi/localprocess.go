@@ -72,6 +72,12 @@ func (info *RequestInfo) DashboardLink() string {
 	return address + "/#" + url.Values{"f": {info.Function.Name()}}.Encode()
 }
 
+// ExplainCommand returns the command that shows an operator the state of a function. Unlike the route behind it, it
+// does not depend on the port to which the request has come.
+func (info *RequestInfo) ExplainCommand(name string) string {
+	return info.suggester().Command("explain", name)
+}
+
 func (info *RequestInfo) suggester() wire.Suggester {
 	if info.api == nil {
 		return wire.Suggester{}

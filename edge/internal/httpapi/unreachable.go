@@ -14,17 +14,17 @@ func checkReachable(w http.ResponseWriter, info *RequestInfo) bool {
 	if !isCall || info.Function == nil || info.Function.Record().GetUnreachable() == "" {
 		return true
 	}
-	problem.Write(w, UnreachableProblem(info.Function))
+	problem.Write(w, UnreachableProblem(info.Function, info))
 	return false
 }
 
 // UnreachableProblem is the response to a call of a function that edges cannot connect to.
-func UnreachableProblem(f *replica.Function) problem.Problem {
+func UnreachableProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable,
 		Type:   "urn:slimfaas:broken-function",
 		Title:  "Function is unreachable",
-		Detail: f.Name() + " cannot be called, because " + f.Record().GetUnreachable() + ". GET /explain/" + f.Name() +
-			" shows its state.",
+		Detail: f.Name() + " cannot be called, because " + f.Record().GetUnreachable() + ". " +
+			info.ExplainCommand(f.Name()) + " shows its state.",
 	}
 }

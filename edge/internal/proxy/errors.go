@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/truncate"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // maxReasonBytes caps the explanation that internal callers get for an invalid response, which may quote that
@@ -129,7 +130,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Title:      "No replica accepted the connection",
 			Status:     http.StatusServiceUnavailable,
 			Detail:     "Every ready replica refused the connection or did not accept it in time, so the request was not sent.",
-			Advice:     "GET /explain/{function} shows the state of the replicas.",
+			Advice:     wire.Suggester{}.Command("explain", x.lease.Function.Name()) + " shows the state of the replicas.",
 		}
 		p.Advice = strings.TrimSpace(x.lease.Function.Diagnosis(x.Caller) + " " + p.Advice)
 	case errors.Is(err, upstream.ErrInvalidResponse): // not held against the replica: one bad request may cause this

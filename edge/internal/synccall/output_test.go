@@ -124,11 +124,28 @@ func TestPagesForThisMachineLinkToDashboard(t *testing.T) {
 	}
 }
 
+func TestOnlyProgramsGetDirectionsToTheInternalListener(t *testing.T) {
+	t.Parallel()
+	e := startWithOutput(t, map[string]string{"SlimFaas/DefaultVisibility": "Private"})
+	for _, c := range []struct {
+		site, mode     string
+		wantDirections bool
+	}{{"", "", true}, {"same-origin", "cors", false}, {"none", "navigate", false}} {
+		body := navigate(e, "GET", "http://localhost/function/app/", "Peer", "127.0.0.1:1", "User-Agent", "client",
+			"Sec-Fetch-Site", c.site, "Sec-Fetch-Mode", c.mode).Body.String()
+		if got := strings.Contains(body, "127.0.0.1:30031"); got != c.wantDirections {
+			t.Errorf("Sec-Fetch-Site %q: the 404 names the internal listener: %t, want %t; body: %s",
+				c.site, got, c.wantDirections, body)
+		}
+	}
+}
+
 func TestErrorPageEndsWithAdvice(t *testing.T) {
 	t.Parallel()
 	e := startWithOutput(t, map[string]string{"SlimFaas/Host": "app.localhost"})
 	page := navigate(e, "GET", "http://app.localhost/").Body.String()
-	if !regexp.MustCompile(`(?s)No replica of app was ready.*SyntaxError.*raise the timeout.*/explain/`).MatchString(page) {
+	if !regexp.MustCompile(`(?s)No replica of app was ready.*SyntaxError.*raise the timeout.*slimfaas explain app`).
+		MatchString(page) {
 		t.Errorf("want the failure, the output and the advice in this order: %s", page)
 	}
 	body := navigate(e, "GET", "http://app.localhost/", "Sec-Fetch-Site", "none", "Sec-Fetch-Mode", "").Body.String()

@@ -65,10 +65,10 @@ func (h *Handler) writeNoReplicaError(
 		p = httpapi.StoppedProblem(f, info)
 	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "Invalid function configuration"
-		p.Detail = f.Name() + " cannot start because its configuration is invalid. GET /explain/" + f.Name() +
+		p.Detail = f.Name() + " cannot start because its configuration is invalid. " + info.ExplainCommand(f.Name()) +
 			" lists each problem and how to fix it."
 	case errors.Is(err, replica.ErrUnreachable):
-		p = httpapi.UnreachableProblem(f)
+		p = httpapi.UnreachableProblem(f, info)
 	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title = "Function fails to start"
 		p.RetryAfter = crashRetryAfter
@@ -77,7 +77,7 @@ func (h *Handler) writeNoReplicaError(
 		if !f.Spec().ForwardPrefer {
 			p.Advice += "; send Prefer: wait=60 to wait for the next attempt"
 		}
-		p.Advice = strings.TrimSpace(p.Advice + ". GET /explain/" + f.Name() + " shows the reason.")
+		p.Advice = strings.TrimSpace(p.Advice + ". " + info.ExplainCommand(f.Name()) + " shows the reason.")
 		p = h.Output.addTo(p, info)
 	case errors.Is(err, replica.ErrCallerHoldsGroup):
 		p.Title = "Caller holds the exclusive group"
@@ -107,7 +107,7 @@ func (h *Handler) writeNoReplicaError(
 		if unready := f.PendingDependencies(); len(unready) > 0 && info.Caller.May(access.SeeFailures) {
 			p.Detail += " It depends on " + strings.Join(unready, ", ") + " (not ready yet)."
 		}
-		p.Advice = strings.TrimSpace(p.Advice + " GET /explain/" + f.Name() + " shows what it is waiting for.")
+		p.Advice = strings.TrimSpace(p.Advice + " " + info.ExplainCommand(f.Name()) + " shows what it is waiting for.")
 		p = h.Output.addTo(p, info)
 	}
 	problem.Write(w, p)
