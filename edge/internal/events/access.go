@@ -24,7 +24,7 @@ func (p *Publisher) permittedSubscribers(
 	for _, f := range subscribers {
 		decision := access.Decide(caller, access.ReachSubscriber, access.Resource{Function: f, Event: event, Path: path})
 		if decision == access.DenyPrivatePath && caller.ForwardsTo(f) {
-			f.RecordForwardedRefusal(caller.Addr, time.Now())
+			f.RecordForwardedRefusal(caller.Addr, nil, time.Now())
 		}
 		switch decision {
 		case access.Allow:

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
@@ -87,7 +88,12 @@ func recordRefusal(r *http.Request, info *RequestInfo, f *replica.Function, deci
 	case decision == access.DenyOtherAddress:
 		f.RecordOtherAddressRefusal(info.Caller.Addr, info.ReceivedAt)
 	case info.Caller.ForwardsTo(f) && !f.IsTCPOnly():
-		f.RecordForwardedRefusal(info.Caller.Addr, info.ReceivedAt)
+		var origin *replica.Function
+		if info.Caller.Addr.IsLoopback() { // the address of a local process does not show its function
+			client, server := httpserver.ConnEnds(r)
+			origin = f.FindOrigin(r.Context(), info.Caller.Addr, sockowner.Conn{Client: client, Server: server})
+		}
+		f.RecordForwardedRefusal(info.Caller.Addr, origin, info.ReceivedAt)
 	}
 }
 

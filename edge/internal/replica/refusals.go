@@ -25,9 +25,13 @@ func (f *Function) newRefusal(caller netip.Addr, now time.Time) *refusal {
 func (r *refusal) isRecent(now time.Time) bool { return r != nil && now.Sub(r.at) < refusalReportTTL }
 
 // RecordForwardedRefusal notes that a replica's request met a private path or a required key, because it had
-// X-Forwarded-For.
-func (f *Function) RecordForwardedRefusal(caller netip.Addr, now time.Time) {
-	f.lastForwardedRefusal.Store(f.newRefusal(caller, now))
+// X-Forwarded-For. origin is the replica's function, or nil if only its address is known.
+func (f *Function) RecordForwardedRefusal(caller netip.Addr, origin *Function, now time.Time) {
+	last := f.newRefusal(caller, now)
+	if origin != nil {
+		last.caller = origin.Name()
+	}
+	f.lastForwardedRefusal.Store(last)
 }
 
 // ForwardedRefusals returns the last such refusal of each function that has had one recently, and still has such rules.

@@ -87,7 +87,7 @@ func (s *Routes) checkForwardedMessage(w http.ResponseWriter, r *http.Request, i
 	for _, f := range s.api.Functions.All() {
 		_, isSubscribed := f.Spec().StreamSubscription(name)
 		if isSubscribed && f.Spec().IsExplicitlyPrivate(info.Subpath) && info.Caller.ForwardsTo(f) {
-			f.RecordForwardedRefusal(info.Caller.Addr, info.ReceivedAt)
+			f.RecordForwardedRefusal(info.Caller.Addr, nil, info.ReceivedAt)
 			streams.WriteProblem(w, streams.NotFound())
 			return false
 		}
