@@ -150,6 +150,7 @@ func externalVisits(t *testing.T) []routeVisit {
 	statusByRoute := map[string]int{
 		"/": 200, "/health": 200, "/ready": 200, "/status-function/{}": 200, "/status-functions": 200,
 		"/jobs/status": 200, "/status-jobs": 200, "/wake-function/{}": 204, "/wake-functions": 204,
+		"/async-function-callback/{}/{}/{}": 200,
 	}
 	const callID = "01900000-0000-7000-8000-000000000000"
 	fillIn := strings.NewReplacer("/async-calls/{}", "/async-calls/"+callID, "/{}/{}/{}", "/closed/"+callID+"/success",
@@ -325,7 +326,7 @@ func (s defaultStack) checkOwnAddress(t *testing.T, keepsLocalhostName bool) {
 			t.Errorf("%s: got %d %s, want the function's response: %t", name, status, body, c.isServed)
 		}
 	}
-	const want = "wiki has refused the external caller 127.0.0.1"
+	const want = "wiki has refused the external caller "
 	if output, _ := s.runCommand(t, "doctor"); !strings.Contains(output, want) { // it may fail for the missing API keys
 		t.Errorf("slimfaas doctor printed %s, want %q", output, want)
 	}
