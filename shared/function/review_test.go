@@ -1,6 +1,7 @@
 package function
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -52,6 +53,57 @@ func TestOnlyReviewWarnsOfSurprisingDefaults(t *testing.T) {
 	}
 }
 
+func TestPatternThatIsComparedLiterallyIsReported(t *testing.T) {
+	for lines, want := range map[string]string{
+		"AsyncPaths: /hooks/*":                                            "a prefix such as /hooks/,",
+		"AsyncPaths: /hooks/:id/paid=200":                                 "a prefix such as /hooks/,",
+		"AsyncPaths: /hooks\nAsyncExcept: /hooks/{id}?a":                  "AsyncExcept",
+		"NoWakePaths: GET:*.png":                                          "a prefix such as /,",
+		"NoWakePaths: /status?probe=1":                                    "literally",
+		"NoWakeUserAgents: *bot*":                                         "literally",
+		"SubscribeEvents: Private:order.*":                                "each event",
+		"SubscribeEvents: order.#":                                        "each event",
+		"AsyncPaths: /hooks/,/v1/items:batch,/my hooks,/a%2A,/orders;v=2": "",
+		"AsyncPaths: /hooks\nAsyncExcept: ?validationToken":               "",
+		"SubscribeEvents: s3:ObjectCreated:Put":                           "",
+	} {
+		got := strings.Join(Warnings("shop", annotationsOfLines(lines+"\nHost: shop.example.com")), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: warnings = %q, want %q", lines, got, want)
+		}
+	}
+}
+
+func TestRepeatedJSONFieldIsReported(t *testing.T) {
+	for lines, want := range map[string]string{
+		`Configuration: {"DefaultAsync":{"HttpTimeout":9},"DefaultAsync":{}}`:               "Configuration.DefaultAsync is repeated",
+		`Scale: {"Target":{"Concurrency":1,"Concurrency":2}}`:                               "Target.Concurrency is repeated",
+		`Schedules: [{"Schedule":"0 3 * * *","Path":"/a","Path":"/b"}]`:                     "Path is repeated",
+		`Configuration: {"DefaultAsync":{"HttpTimeout":9},"DefaultSync":{"HttpTimeout":9}}`: "",
+	} {
+		got := strings.Join(Warnings("shop", annotationsOfLines(lines)), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: warnings = %q, want %q", lines, got, want)
+		}
+	}
+}
+
+func TestQuotedNumberMeansTheNumber(t *testing.T) {
+	const lines = `Configuration: {"DefaultAsync":{"HttpTimeout":"600","TimeoutRetries":["0","5"],"HttpStatusRetries":["500"]}}
+Scale: {"ReplicaMax":"5","Target":{"QueueSeconds":"1.5"},"Triggers":[{"Query":"x","Threshold":"0.5"}]}`
+	got, problems := Parse("shop", annotationsOfLines(lines))
+	want, _ := Parse("shop", annotationsOfLines(regexp.MustCompile(`"([\d.]+)"`).ReplaceAllString(lines, "$1")))
+	if len(problems) > 0 || string(Encode(got)) != string(Encode(want)) {
+		t.Errorf("Parse() with quoted numbers = %s, %v, want %s", Encode(got), problems, Encode(want))
+	}
+	for _, threshold := range []string{`"NaN"`, `"Inf"`, `""`, `"5m"`, `true`} {
+		annotations := annotationsOfLines(`Scale: {"Triggers":[{"Query":"x","Threshold":` + threshold + `}]}`)
+		if _, problems := Parse("shop", annotations); len(problems) != 1 {
+			t.Errorf("problems with the threshold %s = %v, want one", threshold, problems)
+		}
+	}
+}
+
 func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 	want := []ScheduledCall{{Schedule: "0 3 * * *", TimeZone: "UTC", Method: "POST", Path: "/a?b=c"}}
 	for _, c := range [][2]string{
@@ -68,8 +120,13 @@ func TestInvalidScheduledCallSparesFunctionAndOtherEntries(t *testing.T) {
 		{`"ConcurrencyPolicy":"Allow"`, "Forbid"},
 		{`"Headers":{"Authorization":"secret"}`, "no headers"},
 	} {
-		annotations := annotationsOfLines(
-			`Schedules: [{"Schedule":"@daily","Path":"/x",` + c[0] + `},{"schedule":"0 3 * * *","path":"/a?b=c"}]`)
+		entry := c[0]
+		for name, value := range map[string]string{`"Schedule":`: `"@daily"`, `"Path":`: `"/x"`} {
+			if !strings.HasPrefix(c[0], name) {
+				entry += "," + name + value
+			}
+		}
+		annotations := annotationsOfLines(`Schedules: [{` + entry + `},{"schedule":"0 3 * * *","path":"/a?b=c"}]`)
 		spec, problems := Parse("shop", annotations)
 		if len(problems) > 0 {
 			t.Errorf("%s: problems of Parse() = %v, want none", c[0], problems)

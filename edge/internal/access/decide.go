@@ -15,7 +15,7 @@ const (
 	DenyNoKey                          // an API key is required
 	DenyKeyHolder                      // the API key is valid, but not for this function
 	DenyOtherAddress                   // the function serves external callers only at its own address
-	DenyPrivatePath                    // the subscription is public, but a rule makes the path private
+	DenyPrivatePath                    // the subscription admits the publisher, but a rule makes the path private
 	DenyOtherNamespace                 // the event is for another namespace
 	Allow
 )
@@ -34,7 +34,7 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return Allow
 	}
 	switch action {
-	case ReadStatus, FindCall, ListJobs:
+	case ReadStatus, FindCall, ReportResult, ListJobs:
 		return Allow
 	case ReadMetrics:
 		return allowIf(p.onInternalListener || p.isInternalToAny())
@@ -50,8 +50,6 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return decideConnect(p, r)
 	case ManageCall, ReadResult:
 		return decideStoredCall(p, r)
-	case ReportAnyMessage:
-		return allowIf(p.isInternalTo(r.Function))
 	case Wake, ManageRuns, Publish, StartRuns, DelayFreely:
 		return requireKeyIfExternal(p, r.Function)
 	case ReachSubscriber:
@@ -101,15 +99,16 @@ func decideCall(p *Principal, r Resource) Decision {
 	needsKey := spec.RequireKey && !r.IsPreflight
 	// A proxy may ask for a login only at the function's own address. A required key protects it at every address.
 	if isPublic && r.BypassesOwnAddress && !spec.RequireKey {
-		if p.isOperator || p.isInternalTo(r.Function) {
+		// No public proxy leads to a stack's port, but a development server does, with its browser's headers.
+		if p.isOperator || p.onStackPort || p.isInternalTo(r.Function) {
 			return Allow
 		}
 		return DenyOtherAddress
 	}
 	switch {
-	case isPublic && !needsKey, p.isInternalTo(r.Function):
+	case isPublic && !needsKey, p.passesRulesOf(r.Function):
 		return Allow
-	case !isPublic && !p.relaysTo(r.Function):
+	case !isPublic && !p.isInternalTo(r.Function) && !p.relaysTo(r.Function):
 		return Deny
 	case !isPublic && hasPrivateRule(spec, r.Path):
 		return Deny
@@ -133,7 +132,7 @@ func decideConnect(p *Principal, r Resource) Decision {
 // decideStoredCall requires the same permission and key as making the call.
 func decideStoredCall(p *Principal, r Resource) Decision {
 	switch {
-	case p.isInternalTo(r.Function):
+	case p.passesRulesOf(r.Function):
 		return Allow
 	case r.HasPrivatePath:
 		return Deny
@@ -165,9 +164,9 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 		return Deny
 	case !p.reaches(r.Function):
 		return DenyOtherNamespace
-	case p.isInternalTo(r.Function):
+	case p.passesRulesOf(r.Function):
 		return Allow
-	case subscription.Visibility != function.Public:
+	case subscription.Visibility != function.Public && !p.isInternalTo(r.Function):
 		return Deny
 	case r.Function.Spec().IsExplicitlyPrivate(r.Path):
 		return DenyPrivatePath

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/data"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
@@ -41,7 +42,8 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	action := info.Action(r.Method)
 	f, decision, ok := a.resolveAndDecide(w, r, info, action)
-	if ok && action == access.Call && f == nil && a.awaitWorkers(r) {
+	needsFunction := action == access.Call || action == access.ReportResult
+	if ok && needsFunction && f == nil && a.awaitWorkers(r) {
 		f, decision, ok = a.resolveAndDecide(w, r, info, action)
 	}
 	// The wait does not depend on whether the resource exists, so its duration reveals nothing.
@@ -51,22 +53,25 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	if !ok {
 		return false
 	}
+	if needsFunction && f == nil && !a.KnowsAllFunctions() {
+		RefuseFunctionTableNotSynced(w)
+		return false
+	}
+	if action == access.ReportResult && f != nil {
+		info.SetName(f.Name()) // and not info.Function, whose limits would reveal a private function
+	}
 	if action == access.Call {
-		if f == nil && !a.KnowsAllFunctions() {
-			RefuseFunctionTableNotSynced(w)
-			return false
-		}
 		if !checkPortGranted(w, f, info) {
 			return false
 		}
 		if info.Port != nil {
 			noteRelay(r, info, f)
 		}
-		switch decision {
-		case access.Deny:
-		case access.DenyOtherAddress:
-			noteCallAtOtherAddress(r, info, f)
-		default: // a call that only lacks a key counts as a call of its function
+		if f != nil && decision != access.Allow {
+			recordRefusal(r, info, f, decision)
+		}
+		// A call that only lacks a key counts as a call of its function.
+		if decision != access.Deny && decision != access.DenyOtherAddress {
 			a.bindFunction(w, r, info, f)
 		}
 	}
@@ -76,8 +81,24 @@ func (a *API) authorizeRoute(w http.ResponseWriter, r *http.Request, info *Reque
 	return decision == access.Allow
 }
 
-// resolveAndDecide applies the policy to the resource that the route names. f is the function to call or wake, if any.
-// If ok is false, it has written the error response.
+// recordRefusal notes a refused call for `slimfaas doctor`, if the reason may surprise the owner of f.
+func recordRefusal(r *http.Request, info *RequestInfo, f *replica.Function, decision access.Decision) {
+	switch {
+	case r.Context().Err() != nil: // the event loop passes a refused request on, and its caller may then be recognized
+	case decision == access.DenyOtherAddress:
+		f.RecordOtherAddressRefusal(info.Caller.Addr, info.ReceivedAt)
+	case info.Caller.ForwardsTo(f) && !f.IsTCPOnly():
+		var origin *replica.Function
+		if info.Caller.Addr.IsLoopback() { // the address of a local process does not show its function
+			client, server := httpserver.ConnEnds(r)
+			origin = f.FindOrigin(r.Context(), info.Caller.Addr, sockowner.Conn{Client: client, Server: server})
+		}
+		f.RecordForwardedRefusal(info.Caller.Addr, origin, info.ReceivedAt)
+	}
+}
+
+// resolveAndDecide applies the policy to the resource that the route names. f is the function to call, wake or report
+// for, if any. If ok is false, it has written the error response.
 func (a *API) resolveAndDecide(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, action access.Action,
 ) (f *replica.Function, decision access.Decision, ok bool) {
@@ -88,7 +109,7 @@ func (a *API) resolveAndDecide(
 	switch {
 	case action == access.UseData:
 		resource.Namespace = data.ParseQuery(info.Query)["namespace"]
-	case action == access.Call, info.Family == route.WakeFunction:
+	case action == access.Call, action == access.ReportResult, info.Family == route.WakeFunction:
 		f, _ = a.FindFunction(info.Name)
 		if f == nil && !info.RoutedByHost { // workers keep a name with a namespace when namespaces cease to be apart
 			f = a.findWorkers(info.Name, info.Caller.Namespace())
