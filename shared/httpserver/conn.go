@@ -40,6 +40,7 @@ type conn struct {
 	lastMayBeSimple  bool // about the last request that net/http has served; see takeBack
 	isLeavingNetHTTP bool // takeBack is hijacking the connection, which stays tracked
 
+	bodyDeadline  bodyDeadline
 	writeDeadline slidingDeadline
 	resetsOnClose atomic.Bool // see SetLinger
 
@@ -116,6 +117,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	if len(c.readAhead) > 0 {
 		return c.takeReadAhead(&c.readAhead, p), nil
+	}
+	if c.bodyDeadline.applies.Load() {
+		c.advanceBodyDeadline()
 	}
 	n, err := c.readMetered(p)
 	c.bytesRead.Add(int64(n))

@@ -56,6 +56,10 @@ type Options struct {
 	MaxHeaderBytes int
 	// IdleTimeout is how long a connection without a request stays open; 0 means 60 s.
 	IdleTimeout time.Duration
+	// BodyDeadline, if set, limits how slowly an HTTP/1 request body may arrive while a handler reads it or the server
+	// discards it. Nothing is measured before the first read. A handler that sets or clears the read deadline replaces
+	// the limit until it returns.
+	BodyDeadline BodyDeadlineFunc
 	// MaxStreams is how many requests one HTTP/2 connection may have open; 0 means 250.
 	MaxStreams int
 	// StreamWindow, if set, is how many bytes of a request body an HTTP/2 client may send before the handler reads
@@ -340,17 +344,22 @@ func (s *Server) handleWith(handler http.Handler, w http.ResponseWriter, r *http
 			w.Header().Set("Connection", "close")
 		}
 	}
+	// BodyOf returns the body only if the fast path has buffered all of it. Any other body is streamed from
+	// the connection, and the handler may leave part of it unread.
+	var bodySource *conn
+	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
+		bodySource = requestConn(r)
+	}
+	if bodySource != nil {
+		defer bodySource.bodyDeadline.resume() // net/http discards the body after a panic too
+	}
 	w = s.withRetirement(w, r)
 	handler.ServeHTTP(w, r)
 	if retiring, ok := w.(*retiringWriter); ok {
 		retiring.begin() // in case the handler has written nothing
 	}
-	// BodyOf returns the body only if the fast path has buffered all of it. Any other body is streamed from
-	// the connection, and the handler may have left part of it unread.
-	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
-		if c := requestConn(r); c != nil {
-			c.peerMayStillSend.Store(true) // until the next request begins
-		}
+	if bodySource != nil {
+		bodySource.peerMayStillSend.Store(true) // until the next request begins
 	}
 }
 

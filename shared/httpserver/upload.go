@@ -80,9 +80,12 @@ func (s *Server) serveContinuedUpload(w http.ResponseWriter, r *http.Request, c 
 // setConnState is connTracker.setState for the goroutine that serves the connection. It also aborts an upload whose
 // connection has closed before its handler was called.
 func (s *Server) setConnState(netConn net.Conn, state http.ConnState) {
-	if c := unwrapConn(netConn); c != nil && state == http.StateClosed && c.upload != nil {
-		c.upload.abort()
-		c.upload = nil
+	if c := unwrapConn(netConn); c != nil {
+		c.bodyDeadline.followState(state, s.options.BodyDeadline)
+		if state == http.StateClosed && c.upload != nil {
+			c.upload.abort()
+			c.upload = nil
+		}
 	}
 	s.conns.setState(netConn, state)
 }

@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
@@ -53,7 +54,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 	defer d.mu.Unlock()
 	d.timeout = 0
 	d.socketHasDeadline = !t.IsZero()
-	return c.TCPConn.SetDeadline(t)
+	return cmp.Or(c.SetReadDeadline(t), c.TCPConn.SetWriteDeadline(t))
 }
 
 // checkWriteDeadlineBy makes checkWriteDeadline run at t or earlier. c.writeDeadline.mu must be held.

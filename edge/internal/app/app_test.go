@@ -122,6 +122,43 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 	}
 }
 
+func TestStalledUploadIsDisconnectedOnEveryPort(t *testing.T) {
+	t.Parallel()
+	options := testOptions(t)
+	options.Sync.CallerIdleTimeout = 50 * time.Millisecond
+	workerAddress := unusedAddress(t)
+	options.Listen.WebSocketAddress = workerAddress
+	a, err := app.New(t.Context(), options, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(a.Close)
+	if err := a.Listen(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(t.Context()) }()
+	t.Cleanup(func() { <-runResult })
+	for port, address := range map[string]string{
+		"public":   a.PublicAddr().String(),
+		"internal": a.InternalAddr().String(),
+		"admin":    a.AdminAddr().String(),
+		"worker":   workerAddress,
+	} {
+		c, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = c.SetDeadline(time.Now().Add(testkit.Deadline))
+		fmt.Fprint(c, "POST /nowhere HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\nabc")
+		got, err := io.ReadAll(c)
+		_ = c.Close()
+		if want := "HTTP/1.1 4"; err != nil || !strings.HasPrefix(string(got), want) {
+			t.Errorf("%s port: got %.40q, %v; want a refusal and the end of the connection", port, got, err)
+		}
+	}
+}
+
 // A header of up to twice the limit gets an error that names the limit and its setting, over HTTP/1 and
 // HTTP/2.
 func TestOversizedHeaderGets431(t *testing.T) {

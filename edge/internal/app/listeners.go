@@ -49,11 +49,12 @@ func (a *App) buildServers() {
 	a.setUpPorts(syncHandler)
 	a.servers.worker = a.newWorkerServer(publicOptions)
 	a.servers.admin = httpserver.New(httpserver.Options{
-		Name:       "admin",
-		Handler:    a.projects.WithReloadRoute(a.newAdminHandler(metricsHandler)),
-		Log:        a.log,
-		HTTP1Only:  true,
-		Retirement: &httpserver.Retirement{},
+		Name:         "admin",
+		Handler:      a.projects.WithReloadRoute(a.newAdminHandler(metricsHandler)),
+		Log:          a.log,
+		HTTP1Only:    true,
+		BodyDeadline: a.options.Sync.bodyDeadline(),
+		Retirement:   &httpserver.Retirement{},
 	})
 
 	registry.MustRegister(
@@ -89,6 +90,7 @@ func (a *App) callerServerOptions() httpserver.Options {
 		Log:          a.log,
 		MaxConns:     options.Listen.MaxConnections,
 		IdleTimeout:  options.Listen.IdleTimeout,
+		BodyDeadline: options.Sync.bodyDeadline(),
 		StreamWindow: stall.RequestWindow,
 		MeterHTTP2:   a.api.StallBudget.NewMeter,
 		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
@@ -148,6 +150,7 @@ func (a *App) newWorkerServer(publicOptions httpserver.Options) *httpserver.Serv
 		Log:           a.log,
 		HTTP1Only:     true,
 		TLS:           publicOptions.TLS,
+		BodyDeadline:  publicOptions.BodyDeadline,
 		Retirement:    &httpserver.Retirement{},
 		MaxConns:      publicOptions.MaxConns,
 		MaxPerAddress: publicOptions.MaxPerAddress,

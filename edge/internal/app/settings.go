@@ -11,9 +11,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/access/trustedproxy"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
 	"github.com/slimfaas/slimfaas/shared/util/timescale"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
@@ -131,7 +133,7 @@ type Sync struct {
 	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Maximum requests across all functions that may wait for a replica. Further requests get 503."`
 	MaxStalledBytes       int64 `env:"MAX_STALLED_BYTES" envDefault:"134217728" doc:"Memory budget for stalled HTTP/2 streams, in bytes. An upload that nobody reads counts as up to 512 KiB, and a gRPC response that waits for its caller as 192 KiB. Beyond the budget, stalled streams of the caller that holds the most get 503 or are reset."`
 	// CallerIdleTimeout is how long a caller may stall while sending or reading a body.
-	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, gRPC callers are exempt."`
+	CallerIdleTimeout time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may stall while sending a sync call's body or reading its response before it is disconnected. It also applies to the body of a request that the edge refuses or responds to itself. SlimFaas/CallerIdleTimeout overrides it for a function. 0 means no limit. Unless it is set, gRPC callers are exempt."`
 	WaitingPageFile   string        `env:"WAITING_PAGE_FILE" doc:"Template file for the page that browsers see during a cold start (SlimFaas/WaitingPage). If empty, the built-in page is used."`
 	ShowOutput        bool          `env:"SHOW_OUTPUT" envDefault:"false" doc:"Show internal callers a function's last lines of output on the waiting page and in errors. On by default under slimfaas up."`
 
@@ -242,6 +244,17 @@ func (s *Sync) effectiveCallerIdleTimeout() time.Duration {
 		return timescale.Of(s.CallerIdleTimeout)
 	}
 	return s.CallerIdleTimeout
+}
+
+// bodyDeadline returns the limit on request bodies that no handler limits, or nil if there is none.
+func (s *Sync) bodyDeadline() httpserver.BodyDeadlineFunc {
+	if s.CallerIdleTimeout == 0 {
+		return nil
+	}
+	timeout := s.effectiveCallerIdleTimeout()
+	return func(start, now time.Time, bytesRead int64) time.Time {
+		return bodyrate.Deadline(start, now, bytesRead, timeout)
+	}
 }
 
 // Validate implements settings.Validator.

@@ -87,6 +87,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		Handler:        a.workerHub.PeerHandler(peerToken),
 		Log:            a.log,
 		HTTP1Only:      true,
+		BodyDeadline:   options.Sync.bodyDeadline(),
 		MaxHeaderBytes: maxPeerHeaderBytes,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			socket.WatchPeer(c)

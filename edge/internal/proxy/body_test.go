@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -322,5 +323,6 @@ func (p *testProxy) deadlineWasSetAndCleared(t *testing.T) bool {
 	defer p.mu.Unlock()
 	deadlines := p.deadlines
 	p.deadlines = nil
-	return len(deadlines) > 1 && !deadlines[0].IsZero() && deadlines[len(deadlines)-1].IsZero()
+	wasSet := slices.ContainsFunc(deadlines, func(deadline time.Time) bool { return !deadline.IsZero() })
+	return wasSet && deadlines[len(deadlines)-1].IsZero()
 }

@@ -178,6 +178,8 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 			// Without full duplex, net/http discards the rest of the body when the response begins, and the
 			// function receives only part of it.
 			_ = x.controller.EnableFullDuplex() // fails only for a wrapped writer
+			// bodyRateGuard replaces the server's own limit, since a function may allow more.
+			_ = x.controller.SetReadDeadline(time.Time{})
 		}
 		defer x.finishBody()
 	}

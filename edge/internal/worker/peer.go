@@ -42,6 +42,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 				"This port is for traffic between edges. Call functions on the public port.")
 			return
 		}
+		_ = controller.SetReadDeadline(time.Time{}) // the other edge applies the function's limits to its caller
 		requestHeader, err := parsePeerRequest(r)
 		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {

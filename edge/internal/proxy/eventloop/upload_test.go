@@ -238,6 +238,29 @@ func TestStalledUploadGetsTimeout(t *testing.T) {
 	e.waitUntilIdle(t)
 }
 
+// withExpiredBodyDeadline makes every read fail to which the server's own limit on bodies applies.
+var withExpiredBodyDeadline = edgetest.Config{ConfigureServer: func(o *httpserver.Options) {
+	o.BodyDeadline = func(time.Time, time.Time, int64) time.Time { return time.Unix(1, 0) }
+}}
+
+func TestStalledUploadThatEdgeRefusesIsDisconnected(t *testing.T) {
+	t.Parallel()
+	_, client := startEdgeWithLoopConn(t, withExpiredBodyDeadline, startChecksumReplica(t, readNothing))
+	got := client.roundTrip(rawPOST("/private", "c", strings.Repeat("x", 100_000))[:30_000])
+	if got.status != http.StatusNotFound || !got.closesConn {
+		t.Errorf("response = %d, closes %t; want 404, closes true", got.status, got.closesConn)
+	}
+}
+
+func TestFunctionWithoutCallerIdleTimeoutEscapesServersLimit(t *testing.T) {
+	t.Parallel()
+	e := startEdge(t, withExpiredBodyDeadline, startChecksumReplica(t, readNothing))
+	e.setFunction("app", function.Specification{CallerIdleTimeout: function.NoTimeout})
+	client, body := e.dial(t, externalCaller), numberedText("b", 100_000)
+	client.send(rawPOST("/x", "c", body))
+	client.expectChecksum("the upload", body)
+}
+
 // A PUT without a body is sent again. Once its body has been forwarded, an upload must not pass for one.
 func TestUploadIsNotSentTwice(t *testing.T) {
 	t.Parallel()
