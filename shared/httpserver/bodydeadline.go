@@ -63,15 +63,13 @@ func (c *conn) advanceBodyDeadline() {
 	d := &c.bodyDeadline
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.applies.Load() {
+	now := time.Now()
+	if !d.applies.Load() || d.hasExpired(now) {
 		return
 	}
-	now := time.Now()
 	if d.expiresAt.IsZero() {
 		d.startedAt = now
 		d.bytesBeforeStart = c.bytesRead.Load()
-	} else if now.After(d.expiresAt) {
-		return
 	}
 	d.expiresAt = d.next(d.startedAt, now, c.bytesRead.Load()-d.bytesBeforeStart)
 	_ = c.TCPConn.SetReadDeadline(d.expiresAt) // fails only if closed, and then so does the read
@@ -91,4 +89,22 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	d.hasOtherDeadline = !t.IsZero()
 	d.expiresAt = time.Time{}
 	return c.TCPConn.SetReadDeadline(t)
+}
+
+// CloseWrite is that of net.TCPConn, except that it does nothing after a body has timed out. net/http waits half a
+// second before it calls Close, and a client that reconnected meanwhile would find its old connection still counted
+// against Options.MaxConns.
+func (c *conn) CloseWrite() error {
+	d := &c.bodyDeadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hasExpired(time.Now()) {
+		return nil
+	}
+	return c.TCPConn.CloseWrite()
+}
+
+// hasExpired reports whether the socket has this deadline, and it has passed. d.mu must be held.
+func (d *bodyDeadline) hasExpired(now time.Time) bool {
+	return !d.expiresAt.IsZero() && now.After(d.expiresAt)
 }
