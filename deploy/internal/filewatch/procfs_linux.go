@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/prometheus/procfs"
+
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // procFS returns the proc file system, which is opened on first use.
@@ -24,17 +26,14 @@ type ioCounters struct {
 }
 
 // withDescendants returns pids and their descendants, because a wrapper such as `npm start` writes nothing
-// itself. It parses /proc/PID/task/TID/children itself, because procfs does not expose that file.
+// itself.
 func withDescendants(pids []int) []int {
 	all := slices.Clone(pids)
 	for i := 0; i < len(all) && len(all) < maxProcesses; i++ {
-		childrenFiles, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
-		for _, childrenFile := range childrenFiles {
-			children, _ := os.ReadFile(childrenFile) // empty if the thread has exited
-			for word := range strings.FieldsSeq(string(children)) {
-				if pid, err := strconv.Atoi(word); err == nil && !slices.Contains(all, pid) {
-					all = append(all, pid)
-				}
+		children, _ := sockowner.ListChildren(all[i]) // none if the process has exited
+		for _, pid := range children {
+			if !slices.Contains(all, pid) {
+				all = append(all, pid)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func (a *App) newLocalProcessFinder() *sockowner.Finder {
 	}
 	return sockowner.NewFinder(func(ctx context.Context) ([]int, error) {
 		groups, err := getInternalProcessGroups(ctx, supervisor)
-		if err != nil {
+		if err != nil && ctx.Err() == nil {
 			a.log.Warn("local callers count as external, because the supervisor has not listed its processes", "err", err)
 		}
 		return groups, err

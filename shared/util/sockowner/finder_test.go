@@ -95,7 +95,7 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const scanTime, floodTime = 10 * time.Millisecond, time.Minute
 		conn := connBetween("127.0.0.1:1", "127.0.0.1:2")
-		finder := finderOf(7)
+		finder := newScanningFinder(func(context.Context) ([]int, error) { return []int{7}, nil })
 		var scanning time.Duration
 		finder.scan = func([]int) owners {
 			<-time.After(scanTime)
@@ -108,7 +108,7 @@ func TestFloodOfLookupsScansOneFifthOfTheTime(t *testing.T) {
 			callers.Go(func() {
 				for time.Now().Before(end) {
 					calledAt := time.Now()
-					got, err := finder.Find(t.Context(), conn)
+					got, err := finder.find(t.Context(), conn)
 					if waited := time.Since(calledAt); got != 7 || err != nil || waited > 12*scanTime {
 						t.Errorf("Find() = %d, %v after %v, want 7 within two periods", got, err, waited)
 						return

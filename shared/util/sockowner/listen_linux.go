@@ -32,18 +32,32 @@ func ListListeners() ([]Socket, error) {
 // MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It also returns true if
 // the query fails, so only false is certain. It is about ten times as fast as ListListeners.
 func MayBeListening(port int) bool {
-	// The request is a struct inet_diag_req_v2: family, protocol, state mask, source port and address, and
-	// cookie.
+	local := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port))
+	_, _, err := querySocket(local, netip.AddrPortFrom(netip.IPv4Unspecified(), 0))
+	return !errors.Is(err, unix.ENOENT)
+}
+
+// querySocket returns the inode and the state of the TCP socket that receives what peer sends to local over loopback.
+// Without a connection, that may be a listener. The error is ENOENT if there is no such socket.
+func querySocket(local, peer netip.AddrPort) (inode uint64, state byte, err error) {
+	// The request is a struct inet_diag_req_v2: family, protocol, state mask, ports, addresses, interface and cookie.
 	request := make([]byte, queryOneRequestSize)
 	request[0] = unix.AF_INET
+	if local.Addr().Is6() {
+		request[0] = unix.AF_INET6
+	}
 	request[1] = unix.IPPROTO_TCP
-	binary.NativeEndian.PutUint32(request[4:], 1<<stateListen)
-	binary.BigEndian.PutUint16(request[8:], uint16(port))
-	copy(request[12:], []byte{127, 0, 0, 1})
-	binary.NativeEndian.PutUint64(request[queryOneRequestSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
-	found := false
-	err := sockDiag.query(msgTypeQueryOne, 0, request, diagResponseSize, func([]byte) { found = true })
-	return found || (err != nil && !errors.Is(err, unix.ENOENT))
+	binary.NativeEndian.PutUint32(request[4:], ^uint32(0))
+	binary.BigEndian.PutUint16(request[8:], local.Port())
+	binary.BigEndian.PutUint16(request[10:], peer.Port())
+	copy(request[12:], local.Addr().AsSlice())
+	copy(request[28:], peer.Addr().AsSlice())
+	binary.NativeEndian.PutUint32(request[44:], loopbackIndex)
+	binary.NativeEndian.PutUint64(request[48:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
+	err = sockDiag.query(msgTypeQueryOne, 0, request, diagResponseSize, func(msg []byte) {
+		inode, state = parseSocket(msg).ID, msg[1]
+	})
+	return inode, state, err
 }
 
 // Message types, sizes and offsets from linux/inet_diag.h. One socket is requested with struct
@@ -59,6 +73,7 @@ const (
 	attrIPv6Only        = 11 // INET_DIAG_SKV6ONLY
 	stateListen         = 10 // TCP_LISTEN
 	stateEstablished    = 1  // TCP_ESTABLISHED
+	loopbackIndex       = 1  // LOOPBACK_IFINDEX
 )
 
 func listListenersFromNetlink() (all []Socket, err error) {

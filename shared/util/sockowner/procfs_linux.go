@@ -3,6 +3,7 @@ package sockowner
 import (
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,6 +42,23 @@ func listListenersFromProc() (all []Socket, err error) {
 		return nil, fmt.Errorf("listing sockets: %w", err)
 	}
 	return all, nil
+}
+
+// findInodeInProc returns the inode of the client's socket from /proc/net, or 0.
+func findInodeInProc(c Conn) uint64 {
+	table, _ := readTCPTables() // there is none for IPv6 if that is turned off
+	for _, row := range table {
+		local, _ := netip.AddrFromSlice(row.LocalAddr)
+		peer, _ := netip.AddrFromSlice(row.RemAddr)
+		listed := Conn{
+			Client: netip.AddrPortFrom(local, uint16(row.LocalPort)),
+			Server: netip.AddrPortFrom(peer, uint16(row.RemPort)),
+		}
+		if row.Inode != 0 && listed.normalized() == c { // no process has the socket of a closed connection
+			return row.Inode
+		}
+	}
+	return 0
 }
 
 // HasConnections reports whether a local TCP port has an established connection.
@@ -125,6 +143,30 @@ func FindOwner(socket Socket) (pid int, name string) {
 		}
 	}
 	return 0, ""
+}
+
+// ListChildren returns the children of a process, or false if it has exited or the kernel does not list them. It parses
+// /proc/PID/task/TID/children itself, because procfs does not expose that file.
+func ListChildren(pid int) (pids []int, ok bool) {
+	dir := "/proc/" + strconv.Itoa(pid) + "/task/"
+	threads, _ := os.ReadDir(dir) // none if the process has exited
+	for _, thread := range threads {
+		// The kernel can skip a child if another one exits meanwhile, so a list that is not empty is read twice.
+		for range 2 {
+			content, err := os.ReadFile(dir + thread.Name() + "/children")
+			ok = ok || err == nil
+			if len(content) == 0 {
+				break
+			}
+			for field := range strings.FieldsSeq(string(content)) {
+				if child, err := strconv.Atoi(field); err == nil {
+					pids = append(pids, child)
+				}
+			}
+		}
+	}
+	slices.Sort(pids)
+	return slices.Compact(pids), ok
 }
 
 // commandLine returns the arguments of a process, or "" if it has exited.

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -14,6 +12,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
 // adoptOrphans makes this program a subreaper: the new parent of any descendant whose parent exits.
@@ -168,7 +168,7 @@ func (p *Process) listDescendants() (pids []int, ok bool) {
 		}
 	}
 	for i := 0; i < len(pids); i++ {
-		children, _ := listChildren(pids[i]) // empty if the process has exited
+		children, _ := sockowner.ListChildren(pids[i]) // empty if the process has exited
 		pids = append(pids, children...)
 	}
 	return pids, true
@@ -189,7 +189,7 @@ func (p *Process) listPossibleDescendants() []procInfo {
 			continue // it has exited
 		}
 		all = append(all, info)
-		children, _ := listChildren(info.pid)
+		children, _ := sockowner.ListChildren(info.pid)
 		pids = append(pids, children...)
 	}
 	return all
@@ -197,31 +197,10 @@ func (p *Process) listPossibleDescendants() []procInfo {
 
 // listSelfAndOrphans returns the children of this program, without the other processes that the Manager started.
 func (p *Process) listSelfAndOrphans() (pids []int, ok bool) {
-	pids, ok = listChildren(os.Getpid())
+	pids, ok = sockowner.ListChildren(os.Getpid())
 	p.manager.mu.Lock()
 	defer p.manager.mu.Unlock()
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.manager.running[pid] != nil }), ok
-}
-
-// listChildren returns the children of a process, or false if they are not available. It parses
-// /proc/PID/task/TID/children itself, because procfs does not expose that file.
-func listChildren(pid int) (pids []int, ok bool) {
-	childrenFiles, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "children"))
-	if err != nil {
-		return nil, false
-	}
-	for _, file := range childrenFiles {
-		content, err := os.ReadFile(file)
-		if err != nil {
-			continue // the thread has exited
-		}
-		for field := range strings.FieldsSeq(string(content)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				pids = append(pids, child)
-			}
-		}
-	}
-	return pids, len(childrenFiles) > 0
 }
 
 // bootID returns a value that changes with every boot, or "" if it is unknown.
