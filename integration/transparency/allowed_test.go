@@ -129,7 +129,7 @@ var allowances = []allowance{
 		protection: "unused connection", outcomes: `cut|400 complete`,
 	},
 	{
-		difference: "An upload gets 408 if it stalls for `SlimFaas/CallerIdleTimeout`, or averages less than 512 bytes per second after that time. By default, gRPC calls are exempt.",
+		difference: "An upload gets 408 if it stalls for `SlimFaas/CallerIdleTimeout`, or averages less than 512 bytes per second after that time. If the function has already completed a 2xx response, that is replaced or aborted. By default, gRPC calls are exempt.",
 		reason:     "A slow caller would keep the function awake and occupy its workers.",
 		protection: "slow upload", outcomes: `408 complete|DeadlineExceeded cut`,
 	},

@@ -200,7 +200,7 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	if fieldValue(request[1:], "Expect") != "" {
 		_, _ = io.WriteString(conn, "HTTP/1.1 100 Continue\r\n\r\n")
 	}
-	if !p.Duplex && !p.Early && p.Up.receive(ctx, body, seen, "request") != nil {
+	if !p.Duplex && !p.Early && !p.ReadsLate && p.Up.receive(ctx, body, seen, "request") != nil {
 		return false
 	}
 	for left := p.HeaderDelay; left > 0; left -= cmp.Or(p.Progress, left) {
@@ -234,6 +234,9 @@ func (a *app) serveHTTP1(ctx context.Context, conn net.Conn, r *bufio.Reader) bo
 	reading.Wait()
 	if isChunked && err == nil && !p.Abort {
 		_, err = io.WriteString(conn, p.Down.lastChunk())
+	}
+	if p.ReadsLate && err == nil {
+		err = p.Up.receive(ctx, body, seen, "request")
 	}
 	if p.Early {
 		end()

@@ -48,6 +48,7 @@ var unusualRequests = map[string]request{
 	"redirect":        withResponse(http.StatusFound, "Location: /elsewhere"),
 	"unavailable":     withResponse(http.StatusServiceUnavailable, "Retry-After: 7"),
 	"early-response":  {plan: plan{Up: bodyOf(bulkBytes), Early: true, Status: http.StatusUnauthorized, Down: oneMessage}},
+	"early-success":   {plan: plan{ReadsLate: true, Up: flow{Count: 3, Size: 1 << 10, Chunked: true, Gap: time.Second}, Status: http.StatusAccepted, Down: oneMessage}},
 	"broken-response": {plan: plan{Down: flow{Count: 2, Size: 1 << 10, Chunked: true, Gap: time.Second}, Abort: true}},
 	"other-upgrade":   {upgrade: "tcp", plan: plan{Duplex: true, Up: sized, Down: flow{Count: 2, Size: 1, Pause: outlasting}}},
 	"steady-reader":   {plan: plan{Down: flow{Count: 96, Size: bulkBytes / 96, SlowRead: 2 * callerIdleTimeout}}},

@@ -30,6 +30,7 @@ type plan struct {
 	Fields      []string      `json:",omitzero"` // further lines of the response header
 	Padding     int           `json:",omitzero"` // the size of one further response field
 	Early       bool          `json:",omitzero"` // respond without reading the request body
+	ReadsLate   bool          `json:",omitzero"` // read the request body after the whole response
 	Abort       bool          `json:",omitzero"` // drop the connection instead of ending the response
 	Linger      bool          `json:",omitzero"` // leave it to the client to close an upgraded connection
 	// Barrier holds the response until that many requests of the Group are in progress.

@@ -24,6 +24,7 @@ type requestBodyReader struct {
 	exchange   *exchange
 	closed     chan struct{}
 	markClosed func()
+	err        error // why the body could not be read to its end; valid once closed is closed
 }
 
 // newBodyReader wraps the caller's body for the next attempt, which becomes its only reader.
@@ -68,7 +69,7 @@ func (b *requestBodyReader) Close() error {
 }
 
 // minBodyRateGuard disconnects a caller whose request body stalls or arrives too slowly, because that caller
-// occupies a replica in the meantime. It stops applying once the response has begun, since either side of a
+// occupies a replica in the meantime. It does not apply while the response is in progress, since either side of a
 // bidirectional stream may then be silent.
 type minBodyRateGuard struct {
 	controller  *http.ResponseController
@@ -83,16 +84,34 @@ type minBodyRateGuard struct {
 	lastReadAt        time.Time   // time of the previous read
 	deadlineSetAt     time.Time   // when the current deadline was set; zero: none
 	readTimer         *time.Timer // runs only during a read; nil before the first
+	isReading         bool
 	isStopped         bool
 }
 
 // setReadDeadline sets the deadline for the next read, given the number of bytes read so far.
 func (l *minBodyRateGuard) setReadDeadline(bytesRead int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isReading = true
+	l.setReadDeadlineLocked(bytesRead)
+}
+
+// restart makes a stopped guard apply again, also to a read in progress. The measurement begins anew.
+func (l *minBodyRateGuard) restart(bytesRead int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isStopped = false
+	l.lastReadAt = time.Time{}
+	l.deadlineSetAt = time.Time{}
+	if l.isReading {
+		l.setReadDeadlineLocked(bytesRead)
+	}
+}
+
+func (l *minBodyRateGuard) setReadDeadlineLocked(bytesRead int64) {
 	if l.idleTimeout <= 0 {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	now := time.Now()
 	// A pause restarts the measurement, because a source such as a database dump may pause repeatedly.
 	if l.lastReadAt.IsZero() || now.Sub(l.lastReadAt) > l.idleTimeout/2 {
@@ -118,6 +137,7 @@ func (l *minBodyRateGuard) setReadDeadline(bytesRead int64) {
 func (l *minBodyRateGuard) endRead() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.isReading = false
 	if l.readTimer != nil {
 		l.readTimer.Stop()
 	}
@@ -215,11 +235,7 @@ func (x *exchange) tryDrainBody(status int) bool {
 // header, the server sends no such thing, and refuses to read the body.
 func (x *exchange) awaitContinue(resp *http.Response) {
 	hasNotBegun := x.isUploading() && x.bodyBytesRead.Load() == 0
-	if !hasNotBegun || x.inbound.Header["Expect"] == nil {
-		return
-	}
-	mayBeDuplex := x.inbound.ContentLength < 0 && resp.StatusCode/100 == 2
-	if mayBeDuplex || upstream.UploadOutlivesResponse(x.inbound, resp) {
+	if hasNotBegun && x.inbound.Header["Expect"] != nil && upstream.UploadOutlivesResponse(resp) {
 		x.waitForBodyReader(bodyDrainTimeout)
 	}
 }
@@ -230,18 +246,34 @@ type acknowledgedUpload struct {
 	stopCanceling func() bool // keeps a caller's disconnect from closing conn
 }
 
-// awaitAcknowledgedUpload waits for an upload that outlives the function's response. Call it before the end of that
-// response is written, because many callers stop sending when they see the end.
-func (x *exchange) awaitAcknowledgedUpload() {
+// awaitAcknowledgedUpload waits until an upload that outlives the function's response has been forwarded, or the
+// function has closed its connection or stopped reading. Call it before the end of that response is written, because
+// many callers stop sending when they see the end.
+//
+// It returns an error if the caller or one of its limits has cut the body. The response must not be completed then.
+func (x *exchange) awaitAcknowledgedUpload() error {
 	upload := x.acknowledgedUpload
 	x.acknowledgedUpload = acknowledgedUpload{}
-	if upload.conn == nil || !x.isUploading() {
-		return
+	if upload.conn == nil {
+		return nil
 	}
-	// The caller may leave as soon as it has sent the last byte. This also keeps the connection from being reused, as
-	// the replica might take a body that it has not read for the next request.
-	upload.stopCanceling()
-	upstream.AwaitUpload(x.bodyReader.Load().closed, upload.conn, &x.bodyBytesRead)
+	reader := x.bodyReader.Load()
+	if x.isUploading() {
+		upload.stopCanceling() // the caller may leave as soon as it has sent the last byte
+		x.bodyWasLate = true
+		x.bodyRateGuard.restart(x.bodyBytesRead.Load())
+		defer x.bodyRateGuard.stop()
+		if x.bodyComplete.Load() { // the reader may have stopped the guard just before
+			x.bodyRateGuard.stop()
+		}
+		if !upstream.AwaitUpload(reader.closed, upload.conn, &x.bodyBytesRead, x.bodyReadBlocked.Load) {
+			return nil
+		}
+	}
+	if reader.err != nil {
+		x.serverDiscardsBody = false // or an abort would wait for the rest
+	}
+	return reader.err
 }
 
 // isUploading reports whether an attempt is still sending the request body.

@@ -41,8 +41,8 @@ var errHeaderTimeout = errors.New("timeout awaiting response headers")
 
 // Forwarder forwards requests. Safe for concurrent use.
 type Forwarder struct {
-	// CallerIdleTimeout is how long a caller may stall, either while sending its body before the response has
-	// begun or while reading the response. A caller that stalls for longer, or sends less than 512 bytes per
+	// CallerIdleTimeout is how long a caller may stall, either while sending its body before or after the
+	// function's response, or while reading that. A caller that stalls for longer, or sends less than 512 bytes per
 	// second, is disconnected because it occupies a replica. The annotation SlimFaas/CallerIdleTimeout takes
 	// precedence. Set the field before the first call.
 	CallerIdleTimeout time.Duration
@@ -152,6 +152,8 @@ type exchange struct {
 	bodyTooSlow        atomic.Bool                       // the body was cut off by bodyRateGuard
 	// acknowledgedUpload is zero unless the response has yet to wait for the upload.
 	acknowledgedUpload acknowledgedUpload
+	// bodyWasLate is set if the upload was still in progress when the response ended.
+	bodyWasLate bool
 	// bodyUnreadable is set if the request body was truncated or malformed.
 	bodyUnreadable atomic.Bool
 }

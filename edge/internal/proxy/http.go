@@ -41,9 +41,12 @@ func (f *Forwarder) attemptRequest(
 	reusable := false
 	var resp *http.Response
 	defer func() {
-		if stopWatch() && reusable {
+		switch isOpen := stopWatch(); {
+		case reusable && x.bodyWasLate:
+			upstream.ReleaseAfterLateBody(conn, resp)
+		case reusable && isOpen:
 			x.releaseConn(conn, resp)
-		} else {
+		default:
 			_ = conn.Close()
 		}
 	}()
@@ -69,6 +72,12 @@ func (f *Forwarder) attemptRequest(
 		x.awaitContinue(resp)
 		err = x.processResponseHeader(resp)
 	}
+	if err == nil && x.body != nil && upstream.UploadOutlivesResponse(resp) {
+		x.acknowledgedUpload = acknowledgedUpload{conn: conn, stopCanceling: stopWatch}
+		if resp.Body == http.NoBody || http1.BufferedBody(resp.Body) != nil { // the response is complete
+			err = x.awaitAcknowledgedUpload()
+		}
+	}
 	if err != nil {
 		f.writeError(w, x, x.failureCause(ctx, err))
 		return false
@@ -86,14 +95,16 @@ func (f *Forwarder) attemptRequest(
 		return false
 	}
 	relayRequiredUpgrade(w, r, resp)
-	if upstream.UploadOutlivesResponse(r, resp) {
-		x.acknowledgedUpload = acknowledgedUpload{conn: conn, stopCanceling: stopWatch}
-	}
 	isIntact, err := f.relayAndTrack(w, x, resp, conn)
+	if err == nil && x.acknowledgedUpload.conn != nil { // a response without a length ends when the handler returns
+		if !x.bodyComplete.Load() {
+			_ = flush(w) // the caller may be waiting for the last message; if it has left, the upload fails too
+		}
+		err = x.awaitAcknowledgedUpload()
+	}
 	if err != nil {
 		x.abortResponse(err)
 	}
-	x.awaitAcknowledgedUpload() // a response without a length or a body ends only when the handler returns
 	reusable = finishUpload() && isIntact
 	if x.qualifiesForEventLoop(resp) {
 		// Let the HTTP server pass this connection to the event loop for its next requests.
@@ -245,6 +256,7 @@ func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exch
 		defer func() { _ = body.Close() }()
 		readErr, writeErr := conn.SendBody(body, x.contentLength())
 		if readErr != nil {
+			body.err = readErr
 			x.cancel(readErr)
 		}
 		sentWholeBody = readErr == nil && writeErr == nil

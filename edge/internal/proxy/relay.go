@@ -18,9 +18,6 @@ func (f *Forwarder) relayResponse(
 ) error {
 	w = f.liftDefaultTimeoutForGRPC(w, x, resp)
 	declaredTrailerCount := len(resp.Trailer)
-	if http1.BufferedBody(resp.Body) != nil {
-		x.awaitAcknowledgedUpload()
-	}
 	if bodyWritten, err := writeHeaderAndBufferedBody(w, resp); bodyWritten {
 		return err
 	}
@@ -120,7 +117,9 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, x *exchange, resp *http.Res
 				remainingBytes -= int64(n)
 			}
 			if remainingBytes == 0 {
-				x.awaitAcknowledgedUpload()
+				if err := x.awaitAcknowledgedUpload(); err != nil {
+					return err
+				}
 			}
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err

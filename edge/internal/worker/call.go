@@ -397,6 +397,9 @@ func (ca *call) NothingReceived() bool { return !ca.hasOutcome() || ca.response 
 // UnackedBytes implements upstream.Exchange. It is unknown, because all calls share the worker's connection.
 func (ca *call) UnackedBytes() int { return 0 }
 
+// ReplicaHasEnded implements upstream.Exchange. A worker takes every body to its end.
+func (*call) ReplicaHasEnded() bool { return false }
+
 // Buffered implements upstream.Exchange.
 func (ca *call) Buffered() int {
 	n, _ := ca.responseSpool.unreadBytes()

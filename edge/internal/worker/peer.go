@@ -66,8 +66,12 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 		if resp == nil {
 			return
 		}
-		if uploadDone != nil && upstream.UploadOutlivesResponse(r, resp) {
-			upstream.AwaitUpload(uploadDone, ca, &ca.uploadedBytes)
+		// A pause of the caller counts as a stall. The other edge cannot limit it, as it has not seen the response end.
+		isExcused := func() bool { return false }
+		if uploadDone != nil && upstream.UploadOutlivesResponse(resp) &&
+			!upstream.AwaitUpload(uploadDone, ca, &ca.uploadedBytes, isExcused) {
+			_ = controller.SetWriteDeadline(time.Unix(1, 0)) // keeps what is buffered from completing the response
+			panic(http.ErrAbortHandler)
 		}
 		ca.Release(resp)
 	})

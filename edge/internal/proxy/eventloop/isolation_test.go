@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -333,6 +334,29 @@ func TestOnlyUnreadBodiesAndSurplusCostTheConnection(t *testing.T) {
 				return server.usesOneConn(send, h) == h.keepsConn
 			})
 		}
+	})
+}
+
+// A handler may go on after its response. Node.js would take the end of the connection for an aborted request.
+func TestSpentConnectionStaysOpenUntilNextRequest(t *testing.T) {
+	t.Parallel()
+	spends := habit{name: "Python", method: "POST", body: readsBody, status: 200, rest: pythonServer + markerBody}
+	forEachWayToReplica(t, func(t *testing.T, server *habitServer, send sendFunc) {
+		isOpen := func(c *net.TCPConn) bool { return c.SetDeadline(time.Time{}) == nil } // the server closes after EOF
+		var spent *net.TCPConn
+		// On a busy machine the connection may expire first.
+		testkit.Eventually(t, testkit.Deadline, "the connection outlasts its response", func() bool {
+			server.check(send, markedCall{habit: spends, marker: "caller-1", bodyBytes: 8})
+			spent = server.lastConn.Load()
+			return testkit.Poll(t.Context(), 200*time.Millisecond, 10*time.Millisecond, func() error {
+				if isOpen(spent) {
+					return errors.New("still open")
+				}
+				return nil
+			}) != nil
+		})
+		server.check(send, markedCall{habit: habits[0], marker: "caller-2"})
+		testkit.Eventually(t, testkit.Deadline, "the spent connection is closed", func() bool { return !isOpen(spent) })
 	})
 }
 

@@ -266,12 +266,14 @@ func (l *loop) endCall(x *exchange, responseCompleted bool) {
 		Status:          response.Status,
 		ServerKeepsBody: response.ServerKeepsBody,
 	}
+	isSpent := body.MayLeaveBodyUnread()
+	staysOpen := responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed
 	switch {
-	case body.MayLeaveBodyUnread():
+	case isSpent && (body.IsRejection() || !staysOpen):
 		l.Pool.PrepareClose(x.replicaConn.FD, body, !response.CanReuseReplicaConn)
-	case responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed:
+	case staysOpen:
 		l.connsByFD[x.replicaConn.FD] = nil
-		l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
+		l.Pool.PutRaw(x.replicaConn, isSpent, l.now) // before the lease ends, so that a waiting call can reuse it
 		x.replicaConn = nil
 	}
 	l.closeReplicaConn(x)

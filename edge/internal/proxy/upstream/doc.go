@@ -22,9 +22,11 @@
 // connection to its caller's instead, since closing it at once would break the handshake. That caller then stays out of
 // the event loop.
 //
-// Nor does the pool take back a connection whose request body may be unread (see [BodyExchange]), because a completed
-// write does not show that the server has read it. Closing all of these normally would use up the local ports at 470 a
-// second, and some servers log every reset. So after a burst of 1,000, only those beyond 100 a second are reset.
+// Nor does the pool reuse a connection whose request body may be unread (see [BodyExchange]), because a completed
+// write does not show that the server has read it. After a 2xx it keeps that connection as spent, until it expires or
+// the next request would take it, because Node.js drops what it has received of a body when its caller disconnects.
+// Closing all of these normally would use up the local ports at 470 a second, and some servers log every reset. So
+// after a burst of 1,000, only those beyond 100 a second are reset.
 //
 // # gRPC
 //
@@ -45,6 +47,7 @@
 //     unfinished.
 //   - A request with a body went to Python's http.server, as its Server header shows. It takes an unread body for the
 //     next request.
+//   - The response was complete before the request's body.
 //   - The server sent surplus bytes, such as more than its Content-Length or a body after HEAD.
 //
 // Another server that ignores a smaller body and responds with 2xx cannot be detected, and neither can a surplus that

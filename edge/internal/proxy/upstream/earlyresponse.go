@@ -22,21 +22,39 @@ const challengeStallTimeout = time.Second
 var ErrUploadTimeout = fmt.Errorf("sending the rest of the request body: %w", context.DeadlineExceeded)
 
 // UploadOutlivesResponse reports whether the rest of a request body must still be sent after the end of resp. A handler
-// may acknowledge a request first, and read it afterwards. A body of unknown length is excluded, because it may go on
-// until its sender sees the end of the response. After any other status than 2xx, or with Connection: close, the
-// replica does not want the rest.
-func UploadOutlivesResponse(r *http.Request, resp *http.Response) bool {
-	isSuccess := resp.StatusCode >= 200 && resp.StatusCode <= 299
-	return r.ContentLength > 0 && isSuccess && !resp.Close
+// may acknowledge a request first, and read it afterwards. After any other status than 2xx, the replica does not want
+// the rest.
+func UploadOutlivesResponse(resp *http.Response) bool {
+	return resp.StatusCode >= 200 && resp.StatusCode <= 299
 }
 
-// AwaitUpload waits until done is closed, or the replica has stopped reading. written counts the bytes of the body that
-// were passed to exchange.
-func AwaitUpload(done <-chan struct{}, exchange Exchange, written *atomic.Int64) {
-	awaitProgress(done, uploadProgress(exchange, written), uploadStallTimeout, nil)
+// AwaitUpload waits until done is closed, or the replica has closed its connection or stopped reading. It reports
+// whether done was closed. The response must have been read to its end.
+//
+// written counts the bytes of the body that were passed to exchange. While awaitsSource returns true, the upload is
+// waiting for more of them, and no progress is expected.
+func AwaitUpload(done <-chan struct{}, exchange Exchange, written *atomic.Int64, awaitsSource func() bool) bool {
+	currentProgress := uploadProgress(exchange, written)
+	last, progressAt := currentProgress(), time.Now()
+	// The first checks follow each other closely, because most replicas that close do so right after the response.
+	for interval := time.Millisecond; time.Since(progressAt) < uploadStallTimeout; {
+		select {
+		case <-done:
+			return true
+		case <-time.After(interval):
+		}
+		if exchange.ReplicaHasEnded() {
+			return false
+		}
+		if current := currentProgress(); current != last || awaitsSource() {
+			last, progressAt = current, time.Now()
+		}
+		interval = min(2*interval, time.Second)
+	}
+	return false
 }
 
-// AwaitChallengedUpload is like AwaitUpload for a body that the caller will send again.
+// AwaitChallengedUpload waits until done is closed, or a body that the caller will send again makes no progress.
 func AwaitChallengedUpload(done <-chan struct{}, written *atomic.Int64) {
 	awaitProgress(done, written.Load, challengeStallTimeout, nil)
 }
@@ -75,6 +93,10 @@ func (c *Conn) UnackedBytes() (n int) {
 	}
 	return n
 }
+
+// ReplicaHasEnded implements Exchange. Bytes after the response count too, because a server sends them when it has
+// taken the body for another request.
+func (c *Conn) ReplicaHasEnded() bool { return !c.idleChecker.isIdle() }
 
 // awaitProgress reports whether done was closed before state had stayed the same for stallTimeout. isExcused may be
 // nil. While it returns true, no progress is expected.

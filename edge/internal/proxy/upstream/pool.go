@@ -88,14 +88,21 @@ type idleConn struct {
 	rawConn   *RawConn
 	watcher   Watcher // the event loop's poller with which rawConn is registered; nil for conn
 	idleSince time.Time
+	// isSpent marks a connection whose replica has responded with 2xx, and may not have read the request's body. It
+	// takes no request, and stays open only because the replica would take its end for that of the caller.
+	isSpent bool
 }
 
-func (c idleConn) close() {
-	if c.conn != nil {
-		_ = c.conn.Close()
-	} else {
-		c.rawConn.Close()
+// closeIdle closes a connection that is no longer in the pool.
+func (p *Pool) closeIdle(pooled idleConn) {
+	if pooled.conn != nil {
+		_ = pooled.conn.Close()
+		return
 	}
+	if pooled.isSpent {
+		p.PrepareClose(pooled.rawConn.FD, BodyExchange{Status: http.StatusOK}, false)
+	}
+	pooled.rawConn.Close()
 }
 
 const (
@@ -138,7 +145,7 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 			break
 		}
 		if !p.isUsable(pooled, time.Now()) {
-			pooled.close()
+			p.closeIdle(pooled)
 			continue
 		}
 		if pooled.conn != nil {
@@ -165,7 +172,7 @@ func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (
 
 // isUsable reports whether an idle connection can take a request.
 func (p *Pool) isUsable(pooled idleConn, now time.Time) bool {
-	if now.Sub(pooled.idleSince) >= p.options.IdleTimeout {
+	if pooled.isSpent || now.Sub(pooled.idleSince) >= p.options.IdleTimeout {
 		return false
 	}
 	if pooled.conn != nil {
@@ -216,7 +223,7 @@ func (p *Pool) putIdle(address string, pooled idleConn) {
 	idle := p.idleByAddress[address]
 	if p.closed || len(idle) >= p.options.MaxIdlePerAddress {
 		p.mu.Unlock()
-		pooled.close()
+		p.closeIdle(pooled)
 		return
 	}
 	p.idleByAddress[address] = append(idle, pooled)
@@ -249,7 +256,7 @@ func (p *Pool) closeExpired() {
 	}
 	p.mu.Unlock()
 	for _, pooled := range expired {
-		pooled.close()
+		p.closeIdle(pooled)
 	}
 }
 
@@ -276,7 +283,7 @@ func (p *Pool) Close() {
 	p.mu.Unlock()
 	for _, idle := range idleByAddress {
 		for _, pooled := range idle {
-			pooled.close()
+			p.closeIdle(pooled)
 		}
 	}
 }
@@ -340,22 +347,34 @@ func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
 	return nil
 }
 
-// Release implements Exchange. It returns the connection to the pool if it can be reused.
-func (c *Conn) Release(resp *http.Response) {
+// Release implements Exchange. It returns the connection to the pool, unless that must be closed at once.
+func (c *Conn) Release(resp *http.Response) { c.release(resp, c.mayLeaveBodyUnread()) }
+
+// ReleaseAfterLateBody ends an exchange whose request body was completed only after its response. The connection serves
+// no other request, because the replica might take a body that it has not read for one.
+func ReleaseAfterLateBody(exchange Exchange, resp *http.Response) {
+	if c, ok := exchange.(*Conn); ok {
+		c.release(resp, true)
+	} else {
+		_ = exchange.Close()
+	}
+}
+
+func (c *Conn) release(resp *http.Response, isSpent bool) {
 	switch {
 	case c.HasLogin():
 		_ = c.Close()
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
-	case c.IsReusable(resp) && !c.mayLeaveBodyUnread():
+	case !c.IsReusable(resp), isSpent && c.lastExchange().IsRejection():
+		_ = c.Close()
+	default:
 		c.wasReused = true
 		c.chunkedBody = chunkedBody{}
 		if c.reader.Size() > readBufferSize { // see growReader
 			c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
 		}
-		c.pool.putIdle(c.address, idleConn{conn: c, idleSince: time.Now()})
-	default:
-		_ = c.Close()
+		c.pool.putIdle(c.address, idleConn{conn: c, idleSince: time.Now(), isSpent: isSpent})
 	}
 }
 

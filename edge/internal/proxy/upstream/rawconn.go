@@ -55,7 +55,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher 
 			}
 			pooled.rawConn = &RawConn{FD: fd, address: address}
 		case !p.isUsable(pooled, now):
-			pooled.close()
+			p.closeIdle(pooled)
 			continue
 		case pooled.watcher == watcher:
 			return pooled.rawConn
@@ -64,7 +64,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher 
 		default:
 			// The pool dials only TCP, so the assertion holds.
 			fd, err := httpserver.DuplicateSocket(pooled.conn.Conn.(syscall.Conn))
-			pooled.close()
+			p.closeIdle(pooled)
 			if err != nil {
 				return nil
 			}
@@ -79,10 +79,11 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, mayDial bool, watcher 
 	}
 }
 
-// PutRaw returns a connection to the pool after its response has been fully read.
-func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
+// PutRaw returns a connection to the pool after its response has been fully read. With isSpent, it serves no other
+// request, because the replica has responded with 2xx and may have left the body unread.
+func (p *Pool) PutRaw(rawConn *RawConn, isSpent bool, now time.Time) {
 	rawConn.wasReused = true
-	p.putIdle(rawConn.address, idleConn{rawConn: rawConn, watcher: rawConn.watcher, idleSince: now})
+	p.putIdle(rawConn.address, idleConn{rawConn: rawConn, watcher: rawConn.watcher, idleSince: now, isSpent: isSpent})
 }
 
 // ResumeAsExchange converts a RawConn with a request in flight into an Exchange, for blocking use. unsent is

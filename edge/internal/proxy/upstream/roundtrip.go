@@ -104,11 +104,11 @@ func runExchange(
 ) (anyBytesSent bool, err error) {
 	stopWatch := context.AfterFunc(ctx, func() { _ = exchange.Close() })
 	var bodyUpload *upload
-	reusable := false
+	var release func(Exchange, *http.Response) // nil unless the exchange is complete
 	var resp *http.Response
 	defer func() {
-		if stopWatch() && reusable {
-			exchange.Release(resp)
+		if stopWatch() && release != nil {
+			release(exchange, resp)
 			return
 		}
 		_ = exchange.Close()
@@ -131,11 +131,17 @@ func runExchange(
 		resp.Body = trackedBody
 	}
 	handleResponse(resp)
-	reusable = trackedBody.sawEOF && bodyUpload.succeeded() && resp.StatusCode != http.StatusSwitchingProtocols
-	if trackedBody.sawEOF && resp.StatusCode >= 200 && resp.StatusCode < 300 {
-		return true, bodyUpload.wait(ctx) // a function may acknowledge a request first, and read it afterwards
+	switch {
+	case !trackedBody.sawEOF, resp.StatusCode == http.StatusSwitchingProtocols:
+	case bodyUpload.succeeded():
+		release = Exchange.Release
+	case UploadOutlivesResponse(resp):
+		err = bodyUpload.wait(ctx)
+		if bodyUpload.succeeded() {
+			release = ReleaseAfterLateBody
+		}
 	}
-	return true, nil
+	return true, err
 }
 
 // upload sends a body in the background, because a function may respond before it has read all of it. A nil

@@ -78,12 +78,15 @@ type Exchange interface {
 	// UnackedBytes returns the number of bytes written that the replica's host has yet to acknowledge, or 0 if that is
 	// unknown. It may be called during SendBody.
 	UnackedBytes() int
+	// ReplicaHasEnded reports whether the replica has closed the exchange after its response, which must have been read
+	// to its end. It does not block, and may be called during SendBody.
+	ReplicaHasEnded() bool
 	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
 	// header. The response deadline no longer applies to it.
 	Detach() (raw net.Conn, buffered []byte)
 	// Release ends the exchange after the response body has been fully read, so that its connection can be
-	// reused. It is closed instead if the body may be unread (BodyExchange), or if it has carried NTLM or Negotiate
-	// credentials.
+	// reused. It serves no other request if the request's body may be unread (BodyExchange), or if it has carried NTLM
+	// or Negotiate credentials.
 	Release(resp *http.Response)
 	// Close aborts the exchange unless it has been released.
 	Close() error
