@@ -340,13 +340,13 @@ func TestOnlyUnreadBodiesAndSurplusCostTheConnection(t *testing.T) {
 // A handler may go on after its response. Node.js would take the end of the connection for an aborted request.
 func TestSpentConnectionStaysOpenUntilNextRequest(t *testing.T) {
 	t.Parallel()
-	spends := habit{name: "Python", method: "POST", body: readsBody, status: 200, rest: pythonServer + markerBody}
+	spends := habit{name: "large body", method: "POST", body: readsBody, status: 200, rest: markerBody}
 	forEachWayToReplica(t, func(t *testing.T, server *habitServer, send sendFunc) {
 		isOpen := func(c *net.TCPConn) bool { return c.SetDeadline(time.Time{}) == nil } // the server closes after EOF
 		var spent *net.TCPConn
 		// On a busy machine the connection may expire first.
 		testkit.Eventually(t, testkit.Deadline, "the connection outlasts its response", func() bool {
-			server.check(send, markedCall{habit: spends, marker: "caller-1", bodyBytes: 8})
+			server.check(send, markedCall{habit: spends, marker: "caller-1", bodyBytes: 80_000})
 			spent = server.lastConn.Load()
 			return testkit.Poll(t.Context(), 200*time.Millisecond, 10*time.Millisecond, func() error {
 				if isOpen(spent) {
@@ -358,6 +358,22 @@ func TestSpentConnectionStaysOpenUntilNextRequest(t *testing.T) {
 		server.check(send, markedCall{habit: habits[0], marker: "caller-2"})
 		testkit.Eventually(t, testkit.Deadline, "the spent connection is closed", func() bool { return !isOpen(spent) })
 	})
+}
+
+// Python's http.server may serve one connection at a time, so an idle one would hold up the other callers.
+func TestConnectionToPythonIsNotKeptAsSpent(t *testing.T) {
+	t.Parallel()
+	pool := upstream.NewPool(upstream.Options{MaxIdlePerAddress: 1, IdleTimeout: time.Hour, MaxHeaderBytes: 1 << 10})
+	defer pool.Close()
+	address := startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\n"+pythonServer+"Content-Length: 0\r\n\r\n")
+	})
+	err := upstream.RoundTrip(t.Context(), pool, upstream.Peer{Address: address}, upstream.ReuseIfReliable,
+		upstream.RequestHeader{Method: http.MethodPost, Target: "/", Host: "h"},
+		upstream.Body{Size: 1, Bytes: []byte("x")}, func(*http.Response) {})
+	if got := pool.IdleCount(); got != 0 || err != nil {
+		t.Errorf("idle connections after a POST = %d (%v), want 0", got, err)
+	}
 }
 
 func TestConnectionBetweenEdgesOutlivesRejection(t *testing.T) {

@@ -269,7 +269,7 @@ func (l *loop) endCall(x *exchange, responseCompleted bool) {
 	isSpent := body.MayLeaveBodyUnread()
 	staysOpen := responseCompleted && response.CanReuseReplicaConn && !x.replicaClosed
 	switch {
-	case isSpent && (body.IsRejection() || !staysOpen):
+	case isSpent && (body.ClosesAtOnce() || !staysOpen):
 		l.Pool.PrepareClose(x.replicaConn.FD, body, !response.CanReuseReplicaConn)
 	case staysOpen:
 		l.connsByFD[x.replicaConn.FD] = nil

@@ -366,7 +366,7 @@ func (c *Conn) release(resp *http.Response, isSpent bool) {
 		_ = c.Close()
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
-	case !c.IsReusable(resp), isSpent && c.lastExchange().IsRejection():
+	case !c.IsReusable(resp), isSpent && c.lastExchange().ClosesAtOnce():
 		_ = c.Close()
 	default:
 		c.wasReused = true

@@ -37,11 +37,15 @@ func (x BodyExchange) MayLeaveBodyUnread() bool {
 	if x.BodyBytes == 0 {
 		return false
 	}
-	return x.IsRejection() || x.BodyBytes > maxPrefetchedBodyBytes || x.ServerKeepsBody
+	return x.isRejection() || x.BodyBytes > maxPrefetchedBodyBytes || x.ServerKeepsBody
 }
 
-// IsRejection reports whether the status says that the replica does not want the body.
-func (x BodyExchange) IsRejection() bool { return x.Status >= http.StatusMultipleChoices }
+// ClosesAtOnce reports whether a connection that may have an unread body is closed instead of being kept as spent. A
+// rejection does not want the body. Python's http.server reads it despite the close, and may serve only one connection
+// at a time.
+func (x BodyExchange) ClosesAtOnce() bool { return x.isRejection() || x.ServerKeepsBody }
+
+func (x BodyExchange) isRejection() bool { return x.Status >= http.StatusMultipleChoices }
 
 // A normal close occupies a local port for another minute. These limits leave such closes about 7,000 ports, of the
 // 28,232 that Linux has by default.
@@ -61,7 +65,7 @@ func newCloseLimiter() *rate.Limiter {
 func (p *Pool) PrepareClose(fd int, x BodyExchange, replicaCloses bool) {
 	// A FIN would keep the port if it crossed that of the replica, or waited behind a body that nobody reads.
 	maySendFIN := !replicaCloses && socket.UnackedBytes(uintptr(fd)) == 0
-	if !maySendFIN && !x.IsRejection() {
+	if !maySendFIN && !x.isRejection() {
 		return // a replica may acknowledge a request first and read it afterwards, and a reset would cut its body
 	}
 	if p.normalCloses.Allow() {
