@@ -42,6 +42,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 				"This port is for traffic between edges. Call functions on the public port.")
 			return
 		}
+		_ = controller.SetReadDeadline(time.Time{}) // the other edge applies the function's limits to its caller
 		requestHeader, err := parsePeerRequest(r)
 		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {
@@ -65,8 +66,12 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 		if resp == nil {
 			return
 		}
-		if uploadDone != nil && upstream.UploadOutlivesResponse(r, resp) {
-			upstream.AwaitUpload(uploadDone, ca, &ca.uploadedBytes)
+		// A pause of the caller counts as a stall. The other edge cannot limit it, as it has not seen the response end.
+		isExcused := func() bool { return false }
+		if uploadDone != nil && upstream.UploadOutlivesResponse(resp) &&
+			!upstream.AwaitUpload(uploadDone, ca, &ca.uploadedBytes, isExcused) {
+			_ = controller.SetWriteDeadline(time.Unix(1, 0)) // keeps what is buffered from completing the response
+			panic(http.ErrAbortHandler)
 		}
 		ca.Release(resp)
 	})

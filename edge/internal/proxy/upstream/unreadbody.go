@@ -40,6 +40,11 @@ func (x BodyExchange) MayLeaveBodyUnread() bool {
 	return x.isRejection() || x.BodyBytes > maxPrefetchedBodyBytes || x.ServerKeepsBody
 }
 
+// ClosesAtOnce reports whether a connection that may have an unread body is closed instead of being kept as spent. A
+// rejection does not want the body. Python's http.server reads it despite the close, and may serve only one connection
+// at a time.
+func (x BodyExchange) ClosesAtOnce() bool { return x.isRejection() || x.ServerKeepsBody }
+
 func (x BodyExchange) isRejection() bool { return x.Status >= http.StatusMultipleChoices }
 
 // A normal close occupies a local port for another minute. These limits leave such closes about 7,000 ports, of the
