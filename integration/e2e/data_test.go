@@ -111,7 +111,7 @@ func testListOrder(data harness.DataClient) {
 		"files": "a=later b=-1 c=later d=-1",
 	} {
 		data.Expect("GET "+collection, "", 200, "[]")
-		for _, query := range []string{"id=d", "id=a&ttl=900000", "id=b", "id=c&ttl=300000", "id=e&ttl=0"} {
+		for _, query := range []string{"id=d", "id=a&ttl=900000", "id=b", "id=c&ttl=300000"} {
 			data.Expect("POST "+collection+"?"+query, "x", 200, harness.AnyBody)
 		}
 		data.ExpectList("GET "+collection, want)
@@ -140,8 +140,8 @@ func testValuesKeepBytesAndTTL(data harness.DataClient) {
 	data.ExpectList("GET sets?prefix=element1", "element1=-1")
 	data.Expect("POST sets/element1?ttl=9223372036854775807", "x", 200, harness.AnyBody)
 	data.Expect("GET sets?prefix=element1", "", 200, `[{"id":"element1","expireAtUtcTicks":3155378975999990000}]`)
-	data.Expect("POST sets/element1?ttl=-1", "x", 200, `"element1"`)
-	data.Expect("GET sets/element1", "", 404, harness.AnyBody)
+	data.Expect("POST sets/element1?ttl=-1", "y", 400, harness.AnyBody)
+	data.Expect("GET sets/element1", "", 200, "x")
 	if got := data.Expect("POST sets?id=%20", "x", 200, harness.AnyBody); len(got.Body) != 34 {
 		data.T.Errorf("a blank id: %v", got)
 	}

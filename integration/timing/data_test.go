@@ -196,7 +196,7 @@ func fillValues(data harness.DataClient, prefix string, count int, expiry func(i
 					Body:   []byte(strings.Repeat("v", 100)),
 				}
 				if expiresAt := expiry(i); !expiresAt.IsZero() {
-					r.Query = fmt.Append(nil, "ttl=", time.Until(expiresAt).Milliseconds())
+					r.Query = fmt.Append(nil, "ttl=", max(1, time.Until(expiresAt).Milliseconds()))
 				}
 				if got, err := client.ForwardDataRequest(data.T.Context(), r); err != nil ||
 					got.GetAnswer().GetStatus() != http.StatusOK {

@@ -144,9 +144,9 @@ func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 			return badRequestf("The ttl parameter must be a whole number of milliseconds, such as 600000 for ten minutes.")
 		case ttl <= 0 && r.GetCount() != "":
 			return jsonStringError(data.InvalidTTL)
-		case ttl <= 0: // expires immediately
-			w.Change = &wire.DataWrite_Delete{Delete: true}
-			return nil
+		case ttl <= 0:
+			return badRequestf("Nothing was written: the ttl parameter must be at least 1 millisecond. Omit it for an " +
+				"item that never expires, or use DELETE to remove the item.")
 		}
 		w.EndUnixMs = nowUnixMs + min(ttl, data.MaxExpiryUnixMs-nowUnixMs)
 	}

@@ -48,6 +48,28 @@ func TestFileNameAndContentDisposition(t *testing.T) {
 	}
 }
 
+func TestWriteWithoutPositiveTTLIsRefused(t *testing.T) {
+	t.Parallel()
+	for name, request := range map[string]*wire.DataRequest{
+		"value":              {Method: "POST", Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte("a")},
+		"value without ID":   {Method: "POST", Table: wire.DataTable_DATA_TABLE_SETS},
+		"counter":            {Method: "POST", Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte("a"), Count: "incr"},
+		"hashset":            {Method: "POST", Table: wire.DataTable_DATA_TABLE_HASHSETS, Id: []byte("a")},
+		"file":               {Method: "PUT", Table: wire.DataTable_DATA_TABLE_FILES, Id: []byte("a")},
+		"file sent in parts": {Method: "POST", Table: wire.DataTable_DATA_TABLE_FILES, Upload: &wire.DataUpload{}},
+	} {
+		for query, wantRefused := range map[string]bool{
+			"ttl=0": true, "ttl=-1": true, "TTL=-0": true, "ttl=+000": true, "ttl=1": false, "ttl=": false,
+		} {
+			request.Query = []byte(query)
+			write, err := (&Service{}).newRequest(request).parseWrite(1000)
+			if isRefused := err != nil; isRefused != wantRefused {
+				t.Errorf("%s with %s: parseWrite() = %v, %v, want refused: %t", name, query, write, err, wantRefused)
+			}
+		}
+	}
+}
+
 // FuzzParseWrite checks that every accepted write can be encoded, and that its file name survives a round
 // trip through Content-Disposition.
 func FuzzParseWrite(f *testing.F) {
