@@ -1497,7 +1497,10 @@ type Accept struct {
 	// workload is FunctionRecord.workload in the edge's table, which may differ from the queue's for a moment.
 	Workload string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
 	// attributes is an encoded CallAttributes. It is not stored while a queue node runs an older release.
-	Attributes    []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	Attributes []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	// form_hash is like request_hash, but leaves out the boundary of a multipart body. It replaces request_hash, unless
+	// the key is already stored with that.
+	FormHash      []byte `protobuf:"bytes,18,opt,name=form_hash,json=formHash,proto3" json:"form_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1647,6 +1650,13 @@ func (x *Accept) GetWorkload() string {
 func (x *Accept) GetAttributes() []byte {
 	if x != nil {
 		return x.Attributes
+	}
+	return nil
+}
+
+func (x *Accept) GetFormHash() []byte {
+	if x != nil {
+		return x.FormHash
 	}
 	return nil
 }
@@ -3481,10 +3491,11 @@ type TryResult struct {
 	Refused bool `protobuf:"varint,30,opt,name=refused,proto3" json:"refused,omitempty"`
 	// unsent, with NO_ANSWER, means that the edge could not connect to the replica. The leader decides whether the
 	// attempt counts.
-	Unsent        bool `protobuf:"varint,40,opt,name=unsent,proto3" json:"unsent,omitempty"`
-	NoCallback    bool `protobuf:"varint,41,opt,name=no_callback,json=noCallback,proto3" json:"no_callback,omitempty"` // as in the call's StoredRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unsent            bool `protobuf:"varint,40,opt,name=unsent,proto3" json:"unsent,omitempty"`
+	NoCallback        bool `protobuf:"varint,41,opt,name=no_callback,json=noCallback,proto3" json:"no_callback,omitempty"`                        // as in the call's StoredRequest
+	ReplicaIsStarting bool `protobuf:"varint,42,opt,name=replica_is_starting,json=replicaIsStarting,proto3" json:"replica_is_starting,omitempty"` // with the status 404: the replica may not have had its routes yet
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TryResult) Reset() {
@@ -3583,6 +3594,13 @@ func (x *TryResult) GetUnsent() bool {
 func (x *TryResult) GetNoCallback() bool {
 	if x != nil {
 		return x.NoCallback
+	}
+	return false
+}
+
+func (x *TryResult) GetReplicaIsStarting() bool {
+	if x != nil {
+		return x.ReplicaIsStarting
 	}
 	return false
 }
@@ -11580,7 +11598,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x03run\x18\x06 \x01(\v2\x12.slimfaas.v1.GrantR\x03run\x12-\n" +
 	"\x04data\x18\a \x01(\v2\x19.slimfaas.v1.DataResponseR\x04data\x12+\n" +
 	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\x12-\n" +
-	"\x05limit\x18\x10 \x01(\x0e2\x17.slimfaas.v1.QueueLimitR\x05limit\"\x8a\x04\n" +
+	"\x05limit\x18\x10 \x01(\x0e2\x17.slimfaas.v1.QueueLimitR\x05limit\"\xa7\x04\n" +
 	"\x06Accept\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -11604,7 +11622,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bworkload\x18\x10 \x01(\tR\bworkload\x12\x1e\n" +
 	"\n" +
 	"attributes\x18\x11 \x01(\fR\n" +
-	"attributes\"\xad\x01\n" +
+	"attributes\x12\x1b\n" +
+	"\tform_hash\x18\x12 \x01(\fR\bformHash\"\xad\x01\n" +
 	"\aPutPart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x12\n" +
@@ -11735,7 +11754,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bWithdraw\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa3\x02\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd3\x02\n" +
 	"\tTryResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x121\n" +
@@ -11747,7 +11766,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\arefused\x18\x1e \x01(\bR\arefused\x12\x16\n" +
 	"\x06unsent\x18( \x01(\bR\x06unsent\x12\x1f\n" +
 	"\vno_callback\x18) \x01(\bR\n" +
-	"noCallback\"X\n" +
+	"noCallback\x12.\n" +
+	"\x13replica_is_starting\x18* \x01(\bR\x11replicaIsStarting\"X\n" +
 	"\tResultAck\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12%\n" +

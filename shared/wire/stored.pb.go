@@ -328,7 +328,10 @@ type CallAttributes struct {
 	// function had path rules.
 	Path string `protobuf:"bytes,1,opt,name=path" json:"path,omitempty"`
 	// private replaces path if that is too long to store, and its beginning has another visibility.
-	Private       bool `protobuf:"varint,2,opt,name=private" json:"private,omitempty"`
+	Private bool `protobuf:"varint,2,opt,name=private" json:"private,omitempty"`
+	// credentials is a hash of the submitter's credentials, or of their absence. It is set if the call has an idempotency
+	// key and keeps its result.
+	Credentials   []byte `protobuf:"bytes,3,opt,name=credentials" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +380,13 @@ func (x *CallAttributes) GetPrivate() bool {
 	return false
 }
 
+func (x *CallAttributes) GetCredentials() []byte {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
 var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
@@ -404,10 +414,11 @@ const file_stored_proto_rawDesc = "" +
 	"\aomitted\x18\x04 \x01(\tR\aomitted\"4\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\">\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"`\n" +
 	"\x0eCallAttributes\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
-	"\aprivate\x18\x02 \x01(\bR\aprivateB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
+	"\aprivate\x18\x02 \x01(\bR\aprivate\x12 \n" +
+	"\vcredentials\x18\x03 \x01(\fR\vcredentialsB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
 
 var (
 	file_stored_proto_rawDescOnce sync.Once

@@ -227,6 +227,7 @@ type PublishMessage struct {
 	// result is one of the PublishKey constants, or empty if a queue node is too old to store keys.
 	Key           []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
 	OrderingKey   uint64 `protobuf:"fixed64,10,opt,name=ordering_key,json=orderingKey,proto3" json:"ordering_key,omitempty"` // as in OrderedAccept, or 0
+	FormKey       []byte `protobuf:"bytes,11,opt,name=form_key,json=formKey,proto3" json:"form_key,omitempty"`               // is to key what Accept.form_hash is to Accept.request_hash
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +330,13 @@ func (x *PublishMessage) GetOrderingKey() uint64 {
 		return x.OrderingKey
 	}
 	return 0
+}
+
+func (x *PublishMessage) GetFormKey() []byte {
+	if x != nil {
+		return x.FormKey
+	}
+	return nil
 }
 
 // StreamRequest is a request that the edge has parsed. Caller input is bytes, because it may not be UTF-8.
@@ -490,7 +498,7 @@ const file_streamapi_proto_rawDesc = "" +
 	"\atrusted\x18\x05 \x01(\bR\atrusted\x123\n" +
 	"\x15public_administration\x18\x06 \x01(\bR\x14publicAdministration\x12%\n" +
 	"\x0ecreates_public\x18\a \x01(\bR\rcreatesPublic\x12 \n" +
-	"\venvironment\x18\b \x01(\tR\venvironment\"\xa6\x02\n" +
+	"\venvironment\x18\b \x01(\tR\venvironment\"\xc1\x02\n" +
 	"\x0ePublishMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
@@ -502,7 +510,8 @@ const file_streamapi_proto_rawDesc = "" +
 	"\tanonymous\x18\b \x01(\bR\tanonymous\x12\x10\n" +
 	"\x03key\x18\t \x01(\fR\x03key\x12!\n" +
 	"\fordering_key\x18\n" +
-	" \x01(\x06R\vorderingKey\"\xfe\x01\n" +
+	" \x01(\x06R\vorderingKey\x12\x19\n" +
+	"\bform_key\x18\v \x01(\fR\aformKey\"\xfe\x01\n" +
 	"\rStreamRequest\x12:\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1c.slimfaas.v1.StreamOperationR\toperation\x121\n" +
 	"\x06caller\x18\x02 \x01(\v2\x19.slimfaas.v1.StreamCallerR\x06caller\x12\x16\n" +
