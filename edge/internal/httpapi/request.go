@@ -82,6 +82,22 @@ func (info *RequestInfo) QuotaKey() quota.Caller {
 	return quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr)
 }
 
+// CredentialsHash identifies the credentials of a request: the name of the API key's holder, or else the Authorization
+// header, or else the cookies. All requests without any have the same hash.
+func (info *RequestInfo) CredentialsHash(r *http.Request) []byte {
+	var credentials string
+	switch {
+	case info.Caller.KeyHolder != "":
+		credentials = "key " + info.Caller.KeyHolder
+	case r.Header["Authorization"] != nil:
+		credentials = "authorization " + strings.Join(r.Header["Authorization"], "\x00")
+	default:
+		credentials = "cookie " + strings.Join(r.Header["Cookie"], "; ")
+	}
+	sum := sha256.Sum256([]byte(credentials))
+	return sum[:16]
+}
+
 // CallerID keeps the idempotency keys of different callers apart. It is a hash of the name of the API key's holder, or
 // else of the Authorization header, or else of the address.
 func (info *RequestInfo) CallerID(r *http.Request) (id storedrequest.CallerID) {

@@ -1,6 +1,8 @@
 package storedrequest
 
 import (
+	"crypto/subtle"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -51,4 +53,21 @@ func CalledPath(call *wire.Call) (path string, isPrivate bool) {
 	var attributes wire.CallAttributes
 	err := proto.Unmarshal(call.GetAttributes(), &attributes)
 	return attributes.GetPath(), err != nil || attributes.GetPrivate()
+}
+
+// WithCredentials adds the hash of the submitter's credentials to the result of EncodeAttributes.
+func WithCredentials(attributes string, credentialsHash []byte) string {
+	encoded, _ := proto.Marshal(&wire.CallAttributes{Credentials: credentialsHash}) // bytes cannot be invalid
+	// Concatenated messages decode as one.
+	return attributes + string(encoded)
+}
+
+// BelongsToOtherCredentials reports whether a call was stored WithCredentials that have another hash. call may be nil.
+func BelongsToOtherCredentials(call *wire.Call, credentialsHash []byte) bool {
+	var attributes wire.CallAttributes
+	if err := proto.Unmarshal(call.GetAttributes(), &attributes); err != nil {
+		return true
+	}
+	stored := attributes.GetCredentials()
+	return len(stored) > 0 && subtle.ConstantTimeCompare(stored, credentialsHash) == 0
 }

@@ -31,6 +31,7 @@ type AsyncFixture struct {
 	LastOptions       storedrequest.CallOptions
 	EnqueuedFunctions []string
 	EnqueueErr        error
+	IsDuplicate       bool   // every small call repeats an idempotency key
 	OnEnqueue         func() // if set, runs while a call is being enqueued
 	SubmittedOps      []*wire.Op
 	SubmitOpResult    *wire.OpResult
@@ -75,7 +76,7 @@ func (f *AsyncFixture) Enqueue(
 	}
 	f.EnqueuedFunctions = append(f.EnqueuedFunctions, function)
 	f.EnqueuedRequests = append(f.EnqueuedRequests, request)
-	return storedrequest.Receipt{ID: CallID}, nil
+	return storedrequest.Receipt{ID: CallID, IsDuplicate: f.IsDuplicate}, nil
 }
 
 // Do implements asyncapi.Queue.

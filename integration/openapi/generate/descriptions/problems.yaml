@@ -19,6 +19,14 @@ problemsIntroduction: |
   invalid query to `/debug/promql/eval` gets `{"error": "…"}`.
 
 problems:
+  accepted-for-other-credentials:
+    statuses: [422]
+    meaning: >-
+      The same request with this `Idempotency-Key` was already accepted, and keeps its result for another API key,
+      `Authorization` header or cookie.
+    action: >-
+      Do not send your call again under a new key, or it runs twice. If different users send the same request, let
+      each use keys of their own, such as random UUIDs.
   asleep:
     title: Function is asleep
     statuses: [503]
