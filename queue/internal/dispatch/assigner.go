@@ -274,9 +274,6 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	if att.spec == nil {
 		a.attemptsWithoutSpec++
 	}
-	// tightenThrottle uses this to tell whether the replica has given non-busy responses since the attempt
-	// began.
-	att.responseCountAtStart = q.nonBusyResponseCount(att.Replica)
 	a.attempts[c.ID] = att
 	a.setDeadline(att, now)
 	if pending != nil && pending.isOrphan {
@@ -437,10 +434,10 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 	q := att.functionQueue
 	if !isBusy {
 		if att.holdsSlot && result.outcome == wire.TryOutcome_TRY_OUTCOME_ANSWERED {
-			q.relaxThrottle(att)
+			q.relaxThrottles(att.Replica, now)
 		}
 		delete(q.refusals, att.Seq)
-	} else if att.holdsSlot && q.tightenThrottle(att, result, now) {
+	} else if att.holdsSlot && q.tightenThrottles(att, result, now) {
 		return policy // the replica was known to be full, so this does not count towards maxBusyDuration
 	}
 	firstBusyAt, wasBusy := a.firstBusyResponseAt[att.ID]
@@ -523,9 +520,9 @@ func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
 	q.rate.configure(f.Spec)
 	clear(q.skipReplicaUntil)
 	q.pruneDrops()
-	for name := range q.throttles {
-		if !q.isReplicaReady(name) { // a different replica may come back under the same name
-			delete(q.throttles, name)
+	for key := range q.throttles {
+		if !q.isReplicaReady(key.replica) { // a different replica may come back under the same name
+			delete(q.throttles, key)
 		}
 	}
 	if a.attemptsWithoutSpec > 0 {

@@ -32,7 +32,6 @@ type attempt struct {
 	isDirectGrant        bool // the edge that enqueued the call gets the grant in that RPC's response
 	grantSendStarted     bool // the stream's writer has begun to send the grant
 	grantSent            bool // the edge has received the grant, or may have
-	responseCountAtStart int  // non-busy responses that the replica had given when the attempt began
 	timesMissingFromEdge int  // times in a row that the edge listed its grants and omitted this one
 	holdsSlot            bool // the attempt holds one of the function's concurrency slots
 	countsAsLoad         bool // the attempt is counted in session.load

@@ -49,22 +49,54 @@ func (fx *fixture) awaitGrants(edge *session, timeout time.Duration) []*attempt 
 	return nil
 }
 
-func TestSeveralRefusalsPauseReplicaAndUntriedCallsGoFirst(t *testing.T) {
-	t.Parallel()
-	fx, edge, ids := newSingleReplica(t, 1, 6)
-	for range refusalsBeforePause {
-		fx.respondBusy(edge, fx.awaitGrants(edge, time.Second)[0], 429, time.Minute)
+// acceptCalls accepts count calls of f, and returns the attempts that start at once.
+func (fx *fixture) acceptCalls(edge *session, count int) []*attempt {
+	for range count {
+		fx.acceptCall("f")
 	}
-	resumeAt := fx.now.Add(time.Minute)
-	for _, i := range []int{3, 4, 5, 0, 1, 2} {
-		att := fx.awaitGrants(edge, time.Minute)[0]
-		if att.ID != ids[i] {
-			t.Fatalf("got call %s, want %s", att.ID, ids[i])
+	fx.advanceClock(0, edge)
+	return fx.sendGrants(edge)
+}
+
+func TestOneRefusedCallSlowsNoOthers(t *testing.T) {
+	t.Parallel()
+	fx, edge, _ := newSingleReplica(t, 10, 1)
+	fx.respondBusy(edge, fx.awaitGrants(edge, 0)[0], 429, time.Minute)
+	if got := len(fx.acceptCalls(edge, 20)); got != 10 {
+		t.Errorf("%d calls run at once, want 10", got)
+	}
+}
+
+func TestThrottleEndsOnceNoCallHasWaitedForTenSeconds(t *testing.T) {
+	t.Parallel()
+	for idle, want := range map[time.Duration]int{9 * time.Second: 1, 10 * time.Second: 10} {
+		fx, edge, _ := newSingleReplica(t, 10, 0)
+		fx.throttleReplica(edge, 429, time.Minute)
+		fx.advanceClock(idle, edge)
+		if got := len(fx.acceptCalls(edge, 20)); got != want {
+			t.Errorf("after %s, %d calls start at once, want %d", idle, got, want)
 		}
-		if !fx.now.Equal(resumeAt) {
-			t.Fatalf("call %d was granted %s after the pause, want at once", i, fx.now.Sub(resumeAt))
+	}
+}
+
+func TestThrottleLastsWhileCallsWaitAndRisesEachSecond(t *testing.T) {
+	t.Parallel()
+	fx, edge, _ := newSingleReplica(t, 10, 100)
+	for _, att := range fx.awaitGrants(edge, 0)[1:] { // the replica takes one call, which runs for long
+		fx.respondBusy(edge, att, 429, 10*time.Minute)
+	}
+	for second := range 24 {
+		fx.advanceClock(time.Second, edge)
+		grants := fx.sendGrants(edge)
+		if len(grants) != 1 {
+			t.Fatalf("%d calls start in second %d, want 1", len(grants), second)
 		}
-		fx.respond(edge, att, 200)
+		if second < 15 { // after that, the replica has room for all
+			fx.respondBusy(edge, grants[0], 429, 10*time.Minute)
+		}
+	}
+	if got := fx.assigner.queues["f"].usedSlots; got != 10 {
+		t.Errorf("%d calls run at once, want 10", got)
 	}
 }
 
@@ -181,22 +213,18 @@ func TestStallNamesItsCause(t *testing.T) {
 	}
 }
 
-func TestEveryThirdRefusalOfNewCallsPausesReplica(t *testing.T) {
+func TestReplicaThatRefusesEverythingGetsOneUntriedCallPerSecond(t *testing.T) {
 	t.Parallel()
-	fx, edge, ids := newSingleReplica(t, 1, 8)
-	start := fx.now
+	fx, edge, ids := newSingleReplica(t, 1, 50)
 	for i, id := range ids {
-		timeout := 10 * time.Second
-		if i%refusalsBeforePause == 0 {
-			timeout = time.Minute
-		}
-		att := fx.awaitGrants(edge, timeout)[0]
+		previousAt := fx.now
+		att := fx.awaitGrants(edge, time.Second)[0]
 		if att.ID != id {
 			t.Fatalf("attempt %d is for call %s, want the oldest untried call, %s", i, att.ID, id)
 		}
+		if gap := fx.now.Sub(previousAt); i >= 8 && gap != time.Second { // the first intervals are shorter
+			t.Fatalf("attempt %d came %s after the previous one, want 1s", i, gap)
+		}
 		fx.respondBusy(edge, att, 429, time.Minute)
-	}
-	if waited := fx.now.Sub(start); waited < 2*time.Minute || waited > 150*time.Second {
-		t.Errorf("the eighth call waited for %s, want 2m to 2m30s", waited)
 	}
 }

@@ -121,6 +121,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 		}
 		q.rate.take(call.id, now, q.dueCount() > 0)
 		q.acquireSlot(replica, call.seq)
+		q.noteProbe(replica, call.seq, now)
 		edge.load++
 		pending := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: edge, spec: q.Spec}
 		a.pendingGrants[call.id] = pending

@@ -98,6 +98,7 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	q.applyRateLimit(d, now)
 	// Responses in which the function says that it is busy lower its concurrency limit. Report the lowered
 	// limit, if any.
+	q.endIdleThrottles(now)
 	q.addThrottleInfo(d, now)
 	q.sampleStall(now)
 	return d

@@ -34,7 +34,8 @@ func (a *assigner) tryReserveDirectGrant(
 	if q.hasDueCalls() || q.rate.limit != "" { // only assignCalls spaces attempts
 		return nil
 	}
-	replica, ok := q.pickReplica(now, nil)
+	q.endIdleThrottles(now)
+	replica, ok := q.pickReplica(&q.dueCalls, now, nil)
 	if !ok {
 		return nil
 	}
@@ -44,6 +45,7 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil
 	}
 	q.acquireSlot(replica, 0)
+	q.noteProbe(replica, 0, now)
 	edge.load++
 	pending := &pendingGrant{
 		queuedCall:    queuedCall{id: id},

@@ -34,13 +34,13 @@ type refusedPosition struct {
 }
 
 // pushDue adds a due call to its lane. A refused call keeps its place in the order, unless it has been refused
-// too often or a replica has been paused since. It then goes behind all calls that are waiting now.
+// too often. It then goes behind all calls that are waiting now.
 func (q *functionQueue) pushDue(call queuedCall) {
 	q.lastSeq = max(q.lastSeq, call.seq)
 	if r, wasRefused := q.refusals[call.seq]; wasRefused {
 		position := refusedPosition{afterSeq: call.seq, refusalNumber: r.number}
 		switch {
-		case r.timesInRow > maxRefusalsInPlace || r.number <= q.refusalCountAtPause:
+		case r.timesInRow > maxRefusalsInPlace:
 			position.afterSeq = q.lastSeq
 		case r.number == q.refusalCount && q.refusedCalls.Len() > 0: // it must not go twice in a row
 			position.afterSeq = max(call.seq, q.refusedPositions[q.refusedCalls.Top().seq].afterSeq)

@@ -74,7 +74,7 @@ type functionQueue struct {
 	// skipReplicaUntil holds the replicas for which an edge has just given a call back unsent, usually
 	// because the edge's function table is newer than ours. They are skipped until the given time.
 	skipReplicaUntil map[string]time.Time
-	throttles        map[string]*replicaThrottle // reduced limits of replicas that gave busy responses, by name
+	throttles        map[throttleKey]*throttle // reduced limits of replicas that gave busy responses
 
 	lastDrops map[string]*droppedConnection // by replica
 
@@ -126,7 +126,7 @@ func newFunctionQueue(name string) *functionQueue {
 		cancelledSeqs:    map[uint64]struct{}{},
 		slotsByReplica:   map[string]int{},
 		skipReplicaUntil: map[string]time.Time{},
-		throttles:        map[string]*replicaThrottle{},
+		throttles:        map[throttleKey]*throttle{},
 		refusedPositions: map[uint64]refusedPosition{},
 		lastDrops:        map[string]*droppedConnection{},
 	}
@@ -193,9 +193,6 @@ func (q *functionQueue) purgeCancelled() {
 func (q *functionQueue) acquireSlot(replica string, seq uint64) {
 	q.usedSlots++
 	q.slotsByReplica[replica]++
-	if throttle := q.throttles[replica]; throttle != nil {
-		throttle.onAttempt(seq, q.slotsByReplica[replica])
-	}
 	q.beginIsolation(replica, seq)
 }
 

@@ -7,10 +7,9 @@ import (
 // callHistory records which of a function's unfinished calls were refused or lost, by sequence number. It is not
 // replicated: a new leader rebuilds it from the last result of each call.
 type callHistory struct {
-	refusals            map[uint64]refusal // the calls whose last attempt got a busy response
-	refusalCount        uint64
-	refusalCountAtPause uint64 // when Retry-After last paused a replica
-	interruptedCalls    map[uint64]*interruptedCall
+	refusals         map[uint64]refusal // the calls whose last attempt got a busy response
+	refusalCount     uint64
+	interruptedCalls map[uint64]*interruptedCall
 }
 
 // refusal is the latest busy response to a call.

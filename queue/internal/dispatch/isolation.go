@@ -67,13 +67,14 @@ func (q *functionQueue) pickReplicaForLostCall(now time.Time) (replica string, o
 	if !hasCall {
 		return "", false
 	}
-	replica, ok = q.pickReplica(now, func(name string) bool {
+	replica, ok = q.pickReplica(&q.lostCalls, now, func(name string) bool {
 		return len(q.isolatedAttempts[name]) > 0 || q.mayBeDying(name, now)
 	})
 	if !ok || !isLast || q.slotsByReplica[replica] == 0 {
 		return replica, ok
 	}
-	if _, isUsable := q.pickReplica(now, func(name string) bool { return name != q.reservedReplica }); !isUsable {
+	isOtherReplica := func(name string) bool { return name != q.reservedReplica }
+	if _, isUsable := q.pickReplica(&q.lostCalls, now, isOtherReplica); !isUsable {
 		q.reservedReplica = replica
 		q.reservedUntil = now.Add(maxIsolationWait)
 	}

@@ -143,23 +143,24 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 	}
 }
 
-// pauseReplica has the least loaded replica of f refuse several new calls, so that its Retry-After pauses it.
-func (fx *fixture) pauseReplica(edge *session, status uint32, retryAfter time.Duration) (lastRefused *attempt) {
-	for range refusalsBeforePause {
+// throttleReplica has the first replica of f refuse several new calls.
+func (fx *fixture) throttleReplica(edge *session, status uint32, retryAfter time.Duration) (lastRefused *attempt) {
+	for range 3 {
 		fx.advanceClock(time.Second, edge)
 		fx.acceptCall("f")
 		lastRefused = fx.awaitGrants(edge, 0)[0]
 		fx.respondBusy(edge, lastRefused, status, retryAfter)
 	}
+	fx.proposeUntilIdle()
 	return lastRefused
 }
 
-func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
+func TestRetryAfterDelaysOnlyItsCallWithoutUsingAttempt(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0", "f-1")
 	edge := fx.connectEdge("edge-0", 10)
-	refused := fx.pauseReplica(edge, 429, 30*time.Second)
+	refused := fx.throttleReplica(edge, 429, 30*time.Second)
 	resumeAt := fx.now.Add(30 * time.Second)
 	c := fx.wantState("the refused call", refused.ID, fsm.Delayed)
 	fx.wantAttempts(refused.ID, 0)
@@ -169,23 +170,23 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	if want := resumeAt.UnixMilli(); c.NextAttemptUnixMs != want {
 		t.Fatalf("NextAttemptUnixMs of the refused call = %d, want %d", c.NextAttemptUnixMs, want)
 	}
-	if later := fx.pauseReplica(edge, 503, 40*time.Second); later.Replica == refused.Replica {
-		t.Fatal("a later call went to the paused replica")
-	}
 	fx.acceptCall("f")
-	fx.setFunction("f", 10, 1, "f-0", "f-1") // an update that changes nothing must not unblock the replicas
-	grants := fx.awaitGrants(edge, time.Minute)
-	if !fx.now.Equal(resumeAt) {
-		t.Fatalf("the next grant came %s after the pause, want at once", fx.now.Sub(resumeAt))
+	fx.setFunction("f", 10, 1, "f-0", "f-1") // an update that changes nothing must not end the throttle
+	untried := fx.awaitGrants(edge, 0)[0]
+	if untried.Replica == refused.Replica {
+		t.Fatalf("the next call went to %s, which has just refused three, want the other replica", untried.Replica)
 	}
-	if len(grants) != 1 {
-		t.Fatalf("got %d grants after the pause, want 1", len(grants))
-	}
-	if grants[0].Replica != refused.Replica {
-		t.Fatalf("the grant is for replica %s, want %s, whose pause has ended", grants[0].Replica, refused.Replica)
-	}
-	if grants[0].Attempts != 1 {
-		t.Fatalf("the grant is for attempt %d, want 1", grants[0].Attempts)
+	fx.respond(edge, untried, 200)
+	for {
+		att := fx.awaitGrants(edge, time.Minute)[0]
+		if att.ID != refused.ID {
+			fx.respond(edge, att, 200)
+			continue
+		}
+		if !fx.now.Equal(resumeAt) || att.Attempts != 1 {
+			t.Fatalf("attempt %d came %s after Retry-After, want attempt 1 at once", att.Attempts, fx.now.Sub(resumeAt))
+		}
+		return
 	}
 }
 
@@ -194,7 +195,7 @@ func TestRecreatedReplicaIsNotBlockedByEarlierRetryAfter(t *testing.T) {
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0")
 	edge := fx.connectEdge("edge-0", 10)
-	fx.pauseReplica(edge, 503, 5*time.Minute)
+	fx.throttleReplica(edge, 503, 5*time.Minute)
 	nextCall := fx.acceptCall("f")
 	// The replica disappears, and comes back under the same name.
 	fx.setFunction("f", 10, 1)

@@ -102,7 +102,7 @@ func (q *functionQueue) hasSpareCapacity(now time.Time) bool {
 }
 
 func (q *functionQueue) hasFreeReplica(now time.Time) bool {
-	_, ok := q.pickReplica(now, nil)
+	_, ok := q.pickReplica(&q.dueCalls, now, nil)
 	return ok
 }
 

@@ -5,10 +5,12 @@ import "time"
 // takeNext removes the call that is to start next from its lane, and returns it with its replica. ok is false if no
 // call can start now.
 func (q *functionQueue) takeNext(now time.Time) (call queuedCall, replica string, ok bool) {
+	q.endIdleThrottles(now)
 	for {
 		var l *lane
 		l, replica = q.pickLane(now)
 		if l == nil {
+			q.noteWaitingCalls(now)
 			return queuedCall{}, "", false
 		}
 		call = q.pop(l)
@@ -24,27 +26,31 @@ func (q *functionQueue) pickLane(now time.Time) (*lane, string) {
 	if replica, ok := q.pickReplicaForLostCall(now); ok {
 		return &q.lostCalls, replica
 	}
-	reserved := q.reservedReplica
+	isReserved := func(name string) bool { return name == q.reservedReplica }
 	next, hasNext := q.peek(&q.dueCalls)
 	if refused, ok := q.peek(&q.refusedCalls); ok && (!hasNext || q.refusedPositions[refused.seq].afterSeq < next.seq) {
-		replica, ok := q.pickReplica(now, func(name string) bool {
-			return name == reserved || q.throttles[name].holdsBackRefusedCalls(hasNext, now)
+		replica, ok := q.pickReplica(&q.refusedCalls, now, func(name string) bool {
+			// An untried call says more about the replica's capacity than one that may be refused for its own sake.
+			wantsProbe := q.throttles[throttleKey{name, false}].wantsProbe(q.slotsByReplica[name], now)
+			return isReserved(name) || (hasNext && wantsProbe)
 		})
 		if ok {
 			return &q.refusedCalls, replica
 		}
 	}
 	if hasNext {
-		if replica, ok := q.pickReplica(now, func(name string) bool { return name == reserved }); ok {
+		if replica, ok := q.pickReplica(&q.dueCalls, now, isReserved); ok {
 			return &q.dueCalls, replica
 		}
 	}
 	return nil, ""
 }
 
-// pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
-// its usable replicas are at their concurrency limits. isExcluded may be nil.
-func (q *functionQueue) pickReplica(now time.Time, isExcluded func(name string) bool) (replica string, ok bool) {
+// pickReplica returns the ready replica with the fewest running calls, for a call of the given lane. ok is false if the
+// function or all of its usable replicas are at their concurrency limits. isExcluded may be nil.
+func (q *functionQueue) pickReplica(
+	l *lane, now time.Time, isExcluded func(name string) bool,
+) (replica string, ok bool) {
 	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
 		return "", false
 	}
@@ -58,7 +64,7 @@ func (q *functionQueue) pickReplica(now time.Time, isExcluded func(name string) 
 		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
 			continue
 		}
-		if !q.throttles[name].admits(usedSlots, now) || q.runsLastAttempt(name) {
+		if !q.throttles[throttleKey{name, l == &q.refusedCalls}].admits(usedSlots, now) || q.runsLastAttempt(name) {
 			continue
 		}
 		if isExcluded == nil || !isExcluded(name) {
@@ -85,10 +91,8 @@ func (q *functionQueue) nextReplicaUsableAt(now time.Time) (retryAt time.Time) {
 	for _, usableAt := range q.skipReplicaUntil {
 		consider(usableAt)
 	}
-	for _, throttle := range q.throttles {
-		consider(throttle.blockedUntil)
-		consider(throttle.refusedBlockedUntil)
-		consider(throttle.probeAt)
+	for _, t := range q.throttles {
+		consider(t.probeAt)
 	}
 	return retryAt
 }

@@ -23,9 +23,7 @@ func (a *assigner) retryNow(calls []fsm.Call, now time.Time) {
 			}
 			q.delayedCalls.Push(call)
 		}
-		for _, throttle := range q.throttles {
-			throttle.endBackoff()
-		}
+		clear(q.throttles)
 		a.promoteDueCalls(q, now)
 		a.markRunnable(q)
 		q.countsChanged = true

@@ -321,7 +321,7 @@ func (s *simulation) checkWaits() {
 		hasSlot := q.usedSlots < q.Spec.NumberParallelRequest && q.slotsByReplica[replica] < q.configuredReplicaLimit()
 		isUp := q.isReplicaReady(replica) && !s.isDown[replica] && !s.now.Before(q.skipReplicaUntil[replica])
 		isAlone := s.maxWait > 0 && q.runsLastAttempt(replica)
-		if !isCallDue || !hasSlot || !isUp || isAlone || q.throttles[replica] != nil {
+		if !isCallDue || !hasSlot || !isUp || isAlone || len(q.throttles) > 0 {
 			s.endWait(replica)
 		} else if s.unusedSince[replica].IsZero() {
 			s.unusedSince[replica] = s.now

@@ -11,6 +11,9 @@ import (
 // setbackRelevance is how long a setback explains a stall better than the attempts that are still in progress.
 const setbackRelevance = 2 * maxReplicaBackoff
 
+// minRefusedCallsOfStall is the number of refused calls from which a function counts as stalled while none is due.
+const minRefusedCallsOfStall = 3
+
 // stall describes the time since a function last completed a call. The edges decide whether it is a problem.
 type stall struct {
 	since time.Time // from when calls have been due; zero if none is
@@ -44,7 +47,7 @@ func (s *stall) noteSetback(att *attempt, finish *raftcmd.Finish, result attempt
 // sampleStall starts or stops the clock of the stall. It runs with each demand report, and not for each call.
 func (q *functionQueue) sampleStall(now time.Time) {
 	// Calls that keep coming back are due only for a moment each time.
-	keepsRefusing := len(q.refusals) >= refusalsBeforePause
+	keepsRefusing := len(q.refusals) >= minRefusedCallsOfStall
 	keepsReconnecting := !q.unreachableSince.IsZero() && q.usedSlots > 0 &&
 		now.Sub(q.stall.setbackAt) < 2*maxUnreachableSkip
 	waitsForRate := !q.rate.allows(now) && now.Sub(q.stall.setbackAt) > wire.ReportInterval

@@ -1,184 +1,168 @@
 package dispatch
 
 import (
-	"slices"
+	"cmp"
+	"maps"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// These bound how long a replica gets no call after a busy response, unless Retry-After pauses it. The maximum
-	// leaves time for the next attempt to arrive within ten seconds.
+	// throttleIdleTimeout ends a throttle on which no call has waited for that long.
+	throttleIdleTimeout = 10 * time.Second
+	// probeInterval is how often a throttle lets one call beyond its limit.
+	probeInterval = time.Second
+	// minReplicaBackoff is the first interval once a replica has refused its only call, because its previous call may
+	// have been about to end. maxReplicaBackoff is the longest interval between calls that are refused again and again.
 	minReplicaBackoff, maxReplicaBackoff = 50 * time.Millisecond, 9 * time.Second
-	// refusalsBeforePause is the number of different calls that a replica must refuse in a row before its Retry-After
-	// applies to other calls as well.
-	refusalsBeforePause = 3
-	// responsesPerLimitIncrease is the number of non-busy responses that raise a throttled replica's concurrency limit
-	// by 1.
+	// responsesPerLimitIncrease is the number of non-busy responses that raise a limit by 1 before the next probe does.
 	responsesPerLimitIncrease = 20
 )
 
-// replicaThrottle is the adaptive concurrency limit of a replica that has given a busy response. It is not
-// replicated, so a new leader starts without throttles.
-//
-// A busy response may be about the replica, or only about the call, as when one customer is over quota. A call that
-// is refused again suggests the latter, so it holds back only the other refused calls.
-//
-// The limit falls to the number of calls that the replica was running, at least 1, and rises again up to the configured
-// one. After a pause, the calls that were never tried go first. A call behind seven new calls that all get
-// "Retry-After: 60" thus waits for two pauses, and for up to ten seconds after each other refusal.
-type replicaThrottle struct {
-	limit              int // maximum number of concurrent calls
-	consecutiveNonBusy int // non-busy responses since limit was last set
-	// totalNonBusy counts non-busy responses since this throttle was created. Its growth during an attempt is
-	// used to estimate how many other calls the replica was handling.
-	totalNonBusy   int
+// throttleKey names one of a replica's two throttles. A busy response may be about the replica, or only about the
+// call, as when one customer is over quota. A call that is refused again suggests the latter, so it tightens only the
+// throttle for calls that have been refused.
+type throttleKey struct {
+	replica         string
+	forRefusedCalls bool
+}
+
+// throttle is the adaptive concurrency limit of a replica that has given a busy response. The limit falls to the number
+// of other calls that the replica was running, which is 0 if it refuses everything. Each probe, a call beyond the
+// limit, raises it again. Throttles are not replicated, so a new leader starts without them.
+type throttle struct {
+	limit         int
+	probeAt       time.Time
+	probeSeq      uint64    // the call of the last probe beside running calls
+	responses     int       // non-busy responses since limit last changed
+	refusingSince time.Time // the first busy response since the last other one, or zero
+	neededAt      time.Time // when a call was last refused or had to wait
+
 	lastBusyStatus uint32
 	lastBusyAt     time.Time
-	// refusedSeqs has up to refusalsBeforePause calls that were refused since the last pause or non-busy response.
-	// It omits the calls whose ordering key the function holds with Retry-After, which set hasHeldKey instead.
-	refusedSeqs []uint64
-	hasHeldKey  bool
-	// acceptsRefusedCalls is true if the last non-busy response was to a call that had been refused. The refusals are
-	// then about capacity, even the repeated ones.
-	acceptsRefusedCalls bool
-	// unavailableSince is when the replica's backoff began. It gets no calls before blockedUntil, and no refused calls
-	// before refusedBlockedUntil. All are zero while the replica is working.
-	unavailableSince, blockedUntil, refusedBlockedUntil time.Time
-	// probeAt is when the replica gets one call beyond its limit, because the calls that it runs may never end. It is
-	// zero once an attempt has followed the last busy response. probeSeq is the call of that extra attempt.
-	probeAt  time.Time
-	probeSeq uint64
 }
 
 // admits reports whether a replica that runs usedSlots calls may get another. t is nil if it is not throttled.
-func (t *replicaThrottle) admits(usedSlots int, now time.Time) bool {
-	if t == nil {
-		return true
-	}
-	isProbeDue := !t.probeAt.IsZero() && !now.Before(t.probeAt)
-	return !now.Before(t.blockedUntil) && (usedSlots < t.limit || isProbeDue)
+func (t *throttle) admits(usedSlots int, now time.Time) bool {
+	return t == nil || usedSlots < t.limit || t.wantsProbe(usedSlots, now)
 }
 
-// holdsBackRefusedCalls reports whether the replica must not get a call that has been refused before. t may be nil.
-func (t *replicaThrottle) holdsBackRefusedCalls(hasOtherCalls bool, now time.Time) bool {
-	if t == nil {
-		return false
-	}
-	hasJustRefused := !t.probeAt.IsZero() || len(t.refusedSeqs) > 0 || t.hasHeldKey
-	return now.Before(t.refusedBlockedUntil) || (hasOtherCalls && hasJustRefused)
+// wantsProbe reports whether the replica is at its limit, and due for a call beyond it. t may be nil.
+func (t *throttle) wantsProbe(usedSlots int, now time.Time) bool {
+	return t != nil && usedSlots >= t.limit && !now.Before(t.probeAt)
 }
 
-// onAttempt records that a call has taken a slot of the replica, which now runs usedSlots calls.
-func (t *replicaThrottle) onAttempt(seq uint64, usedSlots int) {
-	t.probeAt = time.Time{}
-	if usedSlots > t.limit {
-		t.limit = usedSlots
+func (t *throttle) setLimit(limit int, probeAt time.Time) {
+	t.limit = limit
+	t.probeAt = probeAt
+	t.responses = 0
+}
+
+// throttleKeyOf returns the key of the throttle that applies to a call.
+func (q *functionQueue) throttleKeyOf(replica string, seq uint64) throttleKey {
+	_, wasRefused := q.refusals[seq]
+	return throttleKey{replica: replica, forRefusedCalls: wasRefused}
+}
+
+// noteProbe raises the limit of a replica if the call that has just taken one of its slots is beyond it.
+func (q *functionQueue) noteProbe(replica string, seq uint64, now time.Time) {
+	if len(q.throttles) == 0 {
+		return
+	}
+	t, usedSlots := q.throttles[q.throttleKeyOf(replica, seq)], q.slotsByReplica[replica]
+	if t == nil || usedSlots <= t.limit {
+		return
+	}
+	if usedSlots > 1 {
 		t.probeSeq = seq
 	}
+	t.setLimit(usedSlots, now.Add(probeInterval))
 }
 
-// endBackoff lets the replica get calls again, up to its limit.
-func (t *replicaThrottle) endBackoff() {
-	t.unavailableSince = time.Time{}
-	t.blockedUntil = time.Time{}
-	t.refusedBlockedUntil = time.Time{}
-	t.refusedSeqs = nil
-	t.hasHeldKey = false
-}
-
-// relaxThrottle handles a non-busy response to an attempt.
-func (q *functionQueue) relaxThrottle(att *attempt) {
-	t := q.throttles[att.Replica]
-	if t == nil {
-		return
-	}
-	_, t.acceptsRefusedCalls = q.refusals[att.Seq]
-	t.endBackoff()
-	t.totalNonBusy++
-	t.consecutiveNonBusy++
-	if t.consecutiveNonBusy < responsesPerLimitIncrease {
-		return
-	}
-	t.consecutiveNonBusy = 0
-	t.limit++
-	if t.limit >= q.configuredReplicaLimit() {
-		delete(q.throttles, att.Replica)
-	}
-}
-
-// tightenThrottle handles a busy response to an attempt that still holds its concurrency slot. It reports whether the
-// attempt was beyond the replica's limit.
-func (q *functionQueue) tightenThrottle(att *attempt, result attemptResult, now time.Time) (wasProbe bool) {
-	t := q.throttles[att.Replica]
-	if t == nil {
-		t = &replicaThrottle{limit: q.configuredReplicaLimit()}
-		q.throttles[att.Replica] = t
-	}
-	q.addRefusal(att.Seq)
-	isRepeated := q.refusals[att.Seq].timesInRow > 1
-	t.lastBusyStatus = result.status
-	t.lastBusyAt = now
-	t.probeAt = now.Add(maxReplicaBackoff)
-	holdsKey := att.OrderingKey != 0 && result.retryAfter > 0
-	if holdsKey {
-		t.hasHeldKey = true
-	} else if len(t.refusedSeqs) < refusalsBeforePause && !slices.Contains(t.refusedSeqs, att.Seq) {
-		t.refusedSeqs = append(t.refusedSeqs, att.Seq)
-	}
-	wasProbe = t.probeSeq == att.Seq
-	if wasProbe {
-		t.probeSeq = 0
-	}
-	if !isRepeated || wasProbe || t.acceptsRefusedCalls {
-		// Estimate how many other calls the replica was handling when this attempt began: those that hold a slot
-		// now, minus this one, plus those that got a non-busy response in the meantime. The attempt was within
-		// the limit, so there were at most limit-1 others.
-		otherCalls := min(q.slotsByReplica[att.Replica]-1+t.totalNonBusy-att.responseCountAtStart, t.limit-1)
-		t.limit = max(1, otherCalls)
-		t.consecutiveNonBusy = 0
-		if otherCalls > 0 && !wasProbe {
-			return false
+// noteWaitingCalls keeps the throttles from ending that hold back a due call.
+func (q *functionQueue) noteWaitingCalls(now time.Time) {
+	for key, t := range q.throttles {
+		l := &q.dueCalls
+		if key.forRefusedCalls {
+			l = &q.refusedCalls
+		}
+		if _, isWaiting := q.peek(l); isWaiting && !t.admits(q.slotsByReplica[key.replica], now) {
+			t.neededAt = now
 		}
 	}
-	isPaused := !holdsKey && result.retryAfter > 0 && len(t.refusedSeqs) >= refusalsBeforePause
-	t.backOff(result.clampedRetryAfter(), isPaused, isRepeated, now)
-	if isPaused && !isRepeated {
-		q.refusalCountAtPause = q.refusalCount
+}
+
+// endIdleThrottles deletes the throttles on which no call has waited for throttleIdleTimeout.
+func (q *functionQueue) endIdleThrottles(now time.Time) {
+	maps.DeleteFunc(q.throttles, func(_ throttleKey, t *throttle) bool {
+		return now.Sub(t.neededAt) >= throttleIdleTimeout
+	})
+}
+
+// relaxThrottles handles a non-busy response from a replica.
+func (q *functionQueue) relaxThrottles(replica string, now time.Time) {
+	for _, forRefusedCalls := range [...]bool{false, true} {
+		t := q.throttles[throttleKey{replica, forRefusedCalls}]
+		if t == nil {
+			continue
+		}
+		t.refusingSince = time.Time{}
+		t.responses++
+		if t.limit == 0 {
+			t.probeAt = now
+		} else if t.responses >= responsesPerLimitIncrease && t.limit < q.configuredReplicaLimit() {
+			t.setLimit(t.limit+1, maxTime(t.probeAt, now.Add(probeInterval)))
+		}
+	}
+}
+
+// tightenThrottles handles a busy response to an attempt that still holds its concurrency slot. It reports whether the
+// attempt was a probe of a replica that was known to be full.
+func (q *functionQueue) tightenThrottles(att *attempt, result attemptResult, now time.Time) (wasProbe bool) {
+	q.endIdleThrottles(now)
+	key := q.throttleKeyOf(att.Replica, att.Seq)
+	q.addRefusal(att.Seq)
+	otherCalls := q.slotsByReplica[att.Replica] - 1
+	if otherCalls == 0 && len(q.refusals) == 1 {
+		return false // one refused call says nothing about an idle replica, and its own delay keeps it waiting
+	}
+	if t := q.throttles[key]; t != nil {
+		wasProbe = t.probeSeq == att.Seq
+		t.probeSeq = 0
+	}
+	q.tightenThrottle(key, otherCalls, result, now)
+	if forRefused := (throttleKey{att.Replica, true}); key != forRefused {
+		if t := q.throttles[forRefused]; t != nil {
+			t.setLimit(min(t.limit, otherCalls), t.probeAt) // a stream of new refusals must not postpone its probe
+		} else {
+			q.tightenThrottle(forRefused, otherCalls, result, now)
+		}
 	}
 	return wasProbe
 }
 
-// backOff blocks the replica after a busy response. A pause lasts for the whole of retryAfter.
-func (t *replicaThrottle) backOff(retryAfter time.Duration, isPaused, onlyRefusedCalls bool, now time.Time) {
-	if t.unavailableSince.IsZero() {
-		t.unavailableSince = now
+// tightenThrottle lowers one limit to otherCalls, and sets the time of the next probe.
+func (q *functionQueue) tightenThrottle(key throttleKey, otherCalls int, result attemptResult, now time.Time) {
+	t := q.throttles[key]
+	if t == nil {
+		t = &throttle{limit: otherCalls}
+		q.throttles[key] = t
 	}
-	backoff := backoffAfter(now.Sub(t.unavailableSince), minReplicaBackoff, maxReplicaBackoff)
-	if isPaused {
-		backoff = retryAfter
-		t.refusedSeqs = nil
-		t.hasHeldKey = false
-	} else if retryAfter > 0 {
-		backoff = min(backoff, retryAfter)
+	if t.refusingSince.IsZero() {
+		t.refusingSince = now
 	}
-	blockedUntil := &t.blockedUntil
-	if onlyRefusedCalls {
-		blockedUntil = &t.refusedBlockedUntil
+	interval := probeInterval
+	if key.forRefusedCalls {
+		interval = min(maxReplicaBackoff, cmp.Or(result.clampedRetryAfter(), maxReplicaBackoff))
 	}
-	if until := now.Add(backoff); until.After(*blockedUntil) {
-		*blockedUntil = until
+	if otherCalls == 0 {
+		interval = backoffAfter(now.Sub(t.refusingSince), minReplicaBackoff, interval)
 	}
-}
-
-// nonBusyResponseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
-// throttled.
-func (q *functionQueue) nonBusyResponseCount(replica string) int {
-	if throttle := q.throttles[replica]; throttle != nil {
-		return throttle.totalNonBusy
-	}
-	return 0
+	t.setLimit(min(t.limit, otherCalls), now.Add(interval))
+	t.neededAt = now
+	t.lastBusyStatus = result.status
+	t.lastBusyAt = now
 }
 
 // configuredReplicaLimit returns the concurrency limit of a replica that is not throttled.
@@ -196,17 +180,18 @@ func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Ti
 	if len(q.throttles) == 0 || q.Spec == nil {
 		return
 	}
+	onlyRefusedCallsWait := q.dueCalls.Len() == 0 && q.refusedCalls.Len() > 0
 	effectiveLimit := 0
-	var lastBusy *replicaThrottle
+	var lastBusy *throttle
 	for _, name := range q.ReadyReplicas {
-		throttle := q.throttles[name]
-		if throttle == nil {
+		t := q.throttles[throttleKey{name, onlyRefusedCallsWait}]
+		if t == nil {
 			effectiveLimit += q.configuredReplicaLimit()
 			continue
 		}
-		effectiveLimit += min(throttle.limit, q.configuredReplicaLimit())
-		if lastBusy == nil || throttle.lastBusyAt.After(lastBusy.lastBusyAt) {
-			lastBusy = throttle
+		effectiveLimit += min(max(1, t.limit), q.configuredReplicaLimit())
+		if lastBusy == nil || t.lastBusyAt.After(lastBusy.lastBusyAt) {
+			lastBusy = t
 		}
 	}
 	if lastBusy != nil && effectiveLimit < max(1, q.Spec.NumberParallelRequest) {
