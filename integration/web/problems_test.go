@@ -26,7 +26,7 @@ func problemsManifest(t *testing.T) string {
 // function shows the cause within a screen of its row.
 func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
 	for _, path := range []string{
-		"/wake-function/crashing", "/wake-function/wrongport", "/async-function/busy/status/404",
+		"/wake-function/crashing", "/wake-function/wrongport", "/async-function/busy/status/410",
 	} {
 		if status, body, err := c.Do(0, http.MethodPost, path, nil, nil); err != nil || status/100 != 2 {
 			t.Fatalf("POST %s = %d %s, %v, want 2xx", path, status, body, err)
@@ -42,7 +42,7 @@ func testExplainsProblems(t *testing.T, c *cluster.Cluster, b browser) {
 	for _, problem := range []struct{ function, hint, selector, cause string }{
 		{"calm", "kept awake by 1 open stream", ".lead", "SlimFaas/StreamIdleTimeout"},
 		{"crashing", "Crashing", ".log", xssPayload},
-		{"busy", "dead letter", ".async td", "/status/404"},
+		{"busy", "dead letter", ".async td", "/status/410"},
 		{"typo", "SlimFaas/ReplicaMin", ".warnings", "did you mean SlimFaas/ReplicasMin?"},
 		{"wrongport", "not on port", ".lead", "SlimFaas/Port"},
 	} {

@@ -334,6 +334,7 @@ func checkResult(
 ) {
 	t.Helper()
 	want := &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status, Error: reason}
+	want.ReplicaIsStarting = status == http.StatusNotFound // the tests' replicas have just started
 	if !proto.Equal(got, want) {
 		t.Errorf("result %v\n  want %v", got, want)
 	}

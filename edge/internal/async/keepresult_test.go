@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -91,6 +92,46 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 		reservation, err := edge.responseBudget.Reserve(quota.Caller{})
 		if err != nil || reservation.Grow(edge.opts.MaxPayloadBytes) != nil {
 			t.Error("the memory of kept responses was not released")
+		}
+	})
+}
+
+func TestFunctionIsOfferedNoCompressionButGzip(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		queue := newFakeQueue(t)
+		offered := make(chan string, 1)
+		startEdge(t, queue).startReplica(func(_ http.ResponseWriter, r *http.Request) {
+			offered <- r.Header.Get("Accept-Encoding")
+		})
+		stream := queue.nextStream().sendWelcome(1)
+		for i, c := range []struct{ accepted, want string }{
+			{"gzip, deflate, br, zstd", "gzip"}, {"*", "gzip"}, {"br", "identity"}, {"br, gzip;q=0", "identity"},
+			{"identity", "identity"}, {"gzip;q=0.5, br;q=0", "gzip;q=0.5, br;q=0"},
+		} {
+			request := postRequest("/")
+			request.Headers = []*wire.Header{{Name: "Accept-Encoding", Values: []string{c.accepted}}}
+			stream.sendGrant(newGrant(t, uint64(i+1), request))
+			stream.sendAck(stream.awaitResult(), wire.Code_CODE_OK)
+			if got := <-offered; got != c.want {
+				t.Errorf("Accept-Encoding %q reached the function as %q, want %q", c.accepted, got, c.want)
+			}
+		}
+	})
+}
+
+func TestResultSaysWhether404CameFromStartingReplica(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		queue := newFakeQueue(t)
+		startEdge(t, queue).startReplica(http.NotFound)
+		stream := queue.nextStream().sendWelcome(1)
+		for second := range 7 {
+			stream.sendGrant(newGrant(t, uint64(second+1), postRequest("/")))
+			result := stream.awaitResult()
+			if got, want := result.GetReplicaIsStarting(), second < 5; got != want {
+				t.Errorf("ReplicaIsStarting after %d s = %t, want %t", second, got, want)
+			}
+			stream.sendAck(result, wire.Code_CODE_OK)
+			time.Sleep(time.Second)
 		}
 	})
 }

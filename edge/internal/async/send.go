@@ -51,6 +51,7 @@ func prepareRequest(request *wire.StoredRequest, f *replica.Function) (refusal s
 	if !storedrequest.PrepareStreamMessage(request, f.Record(), f.Spec()) {
 		return "an external caller published the message, and the function is no longer public for it"
 	}
+	storedrequest.LimitToGzip(request)
 	return ""
 }
 
@@ -150,6 +151,7 @@ func (d *Deliverer) sendRequest(
 		return noResponseResult(a, err.Error())
 	}
 	body := d.newStoredBody(grant)
+	sentAt := time.Now()
 	resp, err := d.transport.SendCall(ctx, storedrequest.TargetOf(lease), request, body.upstreamBody(), extraHeaders,
 		responseMemory)
 	if err != nil {
@@ -178,6 +180,7 @@ func (d *Deliverer) sendRequest(
 	// ANSWERED means that the function responded, with any status. Answer, below, is the response to store.
 	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, resp.Refusal)
 	result.Status = uint32(resp.Status)
+	result.ReplicaIsStarting = resp.Status == http.StatusNotFound && lease.WasStartingAt(sentAt)
 	// In the protocol of workers, 202 always announces a callback.
 	result.NoCallback = request.GetNoCallback() && !lease.Function.HasWorkers()
 	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.IsSuccess(resp.Status) {

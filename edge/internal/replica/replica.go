@@ -123,6 +123,17 @@ func (f *Function) markUsable(s *replicaState, isFirstReplica bool) {
 	}
 }
 
+// StartupGracePeriod is how long after its start a replica's errors are attributed to its startup. Many
+// applications register their routes a few seconds after they report healthy.
+const StartupGracePeriod = 5 * time.Second
+
+// WasStartingAt reports whether t is within the replica's StartupGracePeriod. A platform may report a replica ready
+// before it listens, so the period begins anew with each refused connection.
+func (r *Replica) WasStartingAt(t time.Time) bool {
+	startedAt := time.Unix(0, max(r.state.usableSince.Load(), r.state.lastRefusalAt.Load()))
+	return t.Sub(startedAt) < StartupGracePeriod
+}
+
 func (s *replicaState) isUsable() bool {
 	routingMode := s.routingMode.Load()
 	return routingMode == routingEnabled || routingMode == routingServing ||

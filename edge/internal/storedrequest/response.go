@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -62,4 +64,47 @@ func readResponseBody(resp *http.Response, reservation *Reservation) ([]byte, er
 			return nil, fmt.Errorf("reading the response: %w", err)
 		}
 	}
+}
+
+// LimitToGzip keeps a stored request from accepting any compression but gzip. Its response is read by others than its
+// sender, and gzip is what the edge can unpack for them.
+func LimitToGzip(request *wire.StoredRequest) {
+	for _, header := range request.GetHeaders() {
+		if !strings.EqualFold(header.GetName(), "Accept-Encoding") {
+			continue
+		}
+		for coding, isAccepted := range parseAcceptEncoding(header.GetValues()) {
+			if !isAccepted || coding == "gzip" || coding == "identity" {
+				continue
+			}
+			if AcceptsGzip(header.GetValues()) {
+				header.Values = []string{"gzip"}
+			} else {
+				header.Values = []string{"identity"}
+			}
+			break
+		}
+	}
+}
+
+// AcceptsGzip reports whether the values of an Accept-Encoding header allow gzip.
+func AcceptsGzip(acceptEncoding []string) bool {
+	codings := parseAcceptEncoding(acceptEncoding)
+	if isAccepted, isListed := codings["gzip"]; isListed {
+		return isAccepted
+	}
+	return codings["*"]
+}
+
+// parseAcceptEncoding reports for each listed coding whether it is accepted, or refused with q=0.
+func parseAcceptEncoding(values []string) map[string]bool {
+	codings := map[string]bool{}
+	for item := range strings.SplitSeq(strings.ToLower(strings.Join(values, ",")), ",") {
+		coding, parameter, _ := strings.Cut(item, ";")
+		weight, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(parameter), "q="), 64)
+		if coding = strings.TrimSpace(coding); coding != "" {
+			codings[coding] = err != nil || weight > 0
+		}
+	}
+	return codings
 }

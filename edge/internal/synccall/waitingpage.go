@@ -162,10 +162,6 @@ func renderBuiltinPage(data WaitingPageData) string {
 `, class, html.EscapeString(data.Function), state, html.EscapeString(detail), reason)
 }
 
-// startupGracePeriod is how long after a wake a function's errors are attributed to its startup. Many
-// applications register their routes a few seconds after they report healthy.
-const startupGracePeriod = 5 * time.Second
-
 // startupErrorWriter replaces a 404 or 5xx response of a function that has just been woken with the waiting
 // page.
 type startupErrorWriter struct {
@@ -184,7 +180,7 @@ func (w *startupErrorWriter) WriteHeader(status int) {
 	}
 	w.wroteHeader = true
 	w.responseReplaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
-		w.function.WokeWithin(startupGracePeriod)
+		w.function.WokeWithin(replica.StartupGracePeriod)
 	if !w.responseReplaced {
 		w.ResponseWriter.WriteHeader(status)
 		return

@@ -125,6 +125,37 @@ func TestNonRetryableStatusFailsPermanently(t *testing.T) {
 	})
 }
 
+func Test404OfStartingReplicaGetsOrdinaryRetries(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.putFunction("f", withRetryDelays(1, 1), "f-0")
+		leader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
+		edge.startHeartbeats(t.Context())
+		client := c.clientAs("edge", leader)
+		respondEarly := func() {
+			grant := edge.nextGrant()
+			edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
+				Id:                grant.GetId(),
+				Fence:             grant.GetFence(),
+				Outcome:           wire.TryOutcome_TRY_OUTCOME_ANSWERED,
+				Status:            404,
+				ReplicaIsStarting: true,
+			}}})
+			edge.expectAck(grant, wire.Code_CODE_OK)
+		}
+		id := c.submitCall(client, "f")
+		respondEarly()
+		edge.respond(edge.nextGrant(), 200)
+		c.waitForFinalState(client, id, stateSucceeded, 2)
+
+		id = c.submitCall(client, "f")
+		for range 3 {
+			respondEarly()
+		}
+		c.waitForFinalState(client, id, stateDead, 3)
+	})
+}
+
 // An edge releases a grant when it has not sent the request, for example because the replica is gone.
 func TestReleasedGrantIsRedeliveredWithoutCountingAttempt(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {

@@ -26,6 +26,7 @@ const (
 
 	statusAccepted    = 202
 	statusNotModified = 304
+	statusNotFound    = 404
 	// A function that responds with 202 can report its result later, in a callback. A callback reports only
 	// success or failure, which are treated as responses with these statuses.
 	statusCallbackOK    = 200
@@ -44,6 +45,7 @@ type attemptResult struct {
 	isUnreadable bool   // not sent, because the payload cannot be read at the moment
 	isUnsent     bool   // the edge could not connect to the replica
 	noCallback   bool   // the call was accepted as one that a 202 response completes
+	isStarting   bool   // the replica had just started, and may not have had its routes
 	fromCallback bool   // reported by callback; status is statusCallbackOK or statusCallbackError
 }
 
@@ -131,6 +133,8 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case config.RetriesStatus(status):
 		return p.retryOrFail(nowMs, result.status, fmt.Sprintf("status %d", result.status))
+	case status == statusNotFound && result.isStarting:
+		return p.retryOrFail(nowMs, result.status, "status 404 from a replica that had just started")
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:

@@ -235,6 +235,7 @@ func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.T
 		isRefused:  reported.GetRefused(),
 		isUnsent:   reported.GetUnsent(),
 		noCallback: reported.GetNoCallback(),
+		isStarting: reported.GetReplicaIsStarting(),
 	}
 	if len(result.response) > wire.MaxPayload {
 		result.response = nil // too large for a log entry; our edges never send this much

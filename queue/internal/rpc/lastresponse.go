@@ -32,7 +32,7 @@ func (s *Server) loadLastResponse(c fsm.Call) (text string, bytesRead int) {
 }
 
 // excerptText returns the beginning of a response's body as valid UTF-8. The function may have compressed the body,
-// because it receives the caller's Accept-Encoding.
+// if the caller accepted that.
 func excerptText(response *wire.StoredAnswer) string {
 	if reason := response.GetOmitted(); reason != "" {
 		return "(not stored: " + reason + ")"

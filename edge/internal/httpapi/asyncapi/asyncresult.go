@@ -1,16 +1,22 @@
 package asyncapi
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
@@ -117,7 +123,7 @@ func (a Routes) serveCallResult(w http.ResponseWriter, r *http.Request, info *ht
 				problem.FromCode(wire.Code_CODE_INTERNAL, "The stored response cannot be read. Check the edge's log."))
 			return
 		}
-		writeStoredResponse(w, &storedResponse, info.OnInternalListener)
+		writeStoredResponse(w, r, &storedResponse, info.OnInternalListener)
 	}
 }
 
@@ -133,15 +139,17 @@ func writeNoResult(w http.ResponseWriter, detail string) {
 // writeStoredResponse replays the function's stored response. On the internal listener it adds a sandboxing
 // Content-Security-Policy. Without it, a script in an HTML response would run in the dashboard's origin, and
 // could use the operator routes.
-func writeStoredResponse(w http.ResponseWriter, storedResponse *wire.StoredAnswer, onInternalListener bool) {
+func writeStoredResponse(
+	w http.ResponseWriter, r *http.Request, storedResponse *wire.StoredAnswer, onInternalListener bool,
+) {
 	if omissionReason := storedResponse.GetOmitted(); omissionReason != "" {
 		writeNoResult(w, "The function responded with status "+strconv.Itoa(int(storedResponse.GetStatus()))+", but "+
 			"the response body was not stored: "+omissionReason+".")
 		return
 	}
 	h := w.Header()
-	for _, header := range storedResponse.GetHeaders() {
-		h[http.CanonicalHeaderKey(header.GetName())] = header.GetValues()
+	for _, field := range storedResponse.GetHeaders() {
+		h[http.CanonicalHeaderKey(field.GetName())] = field.GetValues()
 	}
 	if onInternalListener {
 		h.Add("Content-Security-Policy", httpapi.SandboxPolicy)
@@ -153,11 +161,38 @@ func writeStoredResponse(w http.ResponseWriter, storedResponse *wire.StoredAnswe
 	if _, hasContentType := h["Content-Type"]; !hasContentType {
 		h["Content-Type"] = nil // disable content sniffing in net/http
 	}
+	body := unpackForReader(storedResponse.GetBody(), h, r)
 	w.WriteHeader(status)
-	if status != http.StatusNoContent && status != http.StatusNotModified {
-		_, err := w.Write(storedResponse.GetBody())
-		if err != nil && !errors.Is(err, http.ErrBodyNotAllowed) {
-			return // the caller is gone
-		}
+	if status == http.StatusNoContent || status == http.StatusNotModified {
+		return
 	}
+	if _, err := io.Copy(w, body); err != nil && !errors.Is(err, http.ErrBodyNotAllowed) {
+		panic(http.ErrAbortHandler) // the caller is gone, or must not take a damaged gzip stream for the whole body
+	}
+}
+
+// unpackForReader returns the body of a stored response. If that is compressed with gzip, which r does not accept, it
+// returns the content instead, and adapts the response's header h.
+func unpackForReader(body []byte, h http.Header, r *http.Request) io.Reader {
+	isGzip := strings.EqualFold(strings.Join(h["Content-Encoding"], ","), "gzip")
+	if !isGzip || h["Content-Range"] != nil { // a range of a gzip stream cannot be unpacked
+		return bytes.NewReader(body)
+	}
+	if !header.ContainsToken(h["Vary"], "Accept-Encoding") {
+		h.Add("Vary", "Accept-Encoding")
+	}
+	if storedrequest.AcceptsGzip(r.Header["Accept-Encoding"]) {
+		return bytes.NewReader(body)
+	}
+	content, err := gzip.NewReader(bytes.NewReader(body))
+	if err != nil { // such as the empty body of a response to HEAD
+		return bytes.NewReader(body)
+	}
+	for _, name := range []string{"Content-Encoding", "Content-Digest", "Repr-Digest", "Content-Md5"} {
+		delete(h, name)
+	}
+	if etag := h.Get("Etag"); strings.HasPrefix(etag, `"`) {
+		h.Set("Etag", "W/"+etag)
+	}
+	return content
 }
