@@ -38,6 +38,12 @@ func jsCallColumn(column, want string) string {
 		column, jsString(want))
 }
 
+// jsCallCount returns an expression that is true if billing has this many calls in a state.
+func jsCallCount(state string, want int) string {
+	return fmt.Sprintf(
+		"fetch('/async-calls?function=billing&state=%s').then((r) => r.json()).then((l) => l.length === %d)", state, want)
+}
+
 func jsFindCall(id string) string {
 	return "((e) => (e.value = " + jsString(id) + ", e.dispatchEvent(new Event('input'))))" +
 		"(document.querySelector('.call-filters input'))"
@@ -148,25 +154,46 @@ func testActionsFollowFilter(t *testing.T, c *cluster.Cluster, page tab, breakPa
 	}
 	submitCall(t, c, "billing/issue", "Slimfaas-Delay", "24h")
 	page.waitFor("the pending calls are back", jsPageContains("/charge"))
-	page.waitFor("all have failed once", fmt.Sprintf(
-		"fetch('/async-calls?function=billing&state=Retrying').then((r) => r.json()).then((l) => l.length === %d)", retrying))
+	page.waitFor("all have failed once", jsCallCount("Retrying", retrying))
 	page.waitFor("a state is chosen", jsClickLink("Retrying"))
 	page.waitFor("cancelling asks first", jsClickButton("Cancel all"))
-	page.waitFor("it names the calls", jsPageContains("the retrying calls of billing on all pages"))
+	page.waitFor("it names the calls", jsPageContains("the retrying calls of billing on all pages (30 in all)"))
+	charge := submitCall(t, c, "billing/charge", "Slimfaas-Keep-Result", "1h")
+	page.waitFor("another call fails meanwhile", jsCallCount("Retrying", retrying+1))
 	page.waitFor("it is confirmed", jsClickButton("Cancel calls"))
 	page.waitFor("only they are cancelled", jsPageContains(fmt.Sprint(retrying, " calls cancelled.")))
 	page.waitFor("another state is chosen", jsClickLink("Delayed"))
 	page.waitFor("the delayed call is left", jsCallColumn("phase", "Delayed")+" && !"+jsPageContains("Retry all"))
 
-	charge := submitCall(t, c, "billing/charge", "Slimfaas-Keep-Result", "1h")
 	page.waitFor("the first state is chosen again", jsClickLink("Retrying"))
 	page.waitFor("its call is retried", jsClickButton("Retry all now"))
 	page.waitFor("that is confirmed", jsPageContains("Retry requested for 1 call."))
+
+	testDeletesOnlyCountedDeadLetters(t, c, page)
+	page.waitFor("the retrying call is back", jsClickLink("Retrying"))
 
 	page.waitFor("the function is paused", "fetch('/pause/billing', {method: 'PUT'}).then((r) => r.ok)")
 	page.waitFor("the list says so", jsCallColumn("next", "function is paused"))
 	page.waitFor("a short ID is entered", jsFindCall(strings.ToUpper(charge[len(charge)-8:])))
 	page.waitFor("its call opens, and says so too", jsPageContains(charge)+" && "+jsPageContains("is resumed"))
+}
+
+func testDeletesOnlyCountedDeadLetters(t *testing.T, c *cluster.Cluster, page tab) {
+	page.waitFor("earlier dead letters are deleted", "fetch('/dead-letters/billing', {method: 'DELETE'}).then((r) => r.ok)")
+	fail := func(count int) {
+		for range count {
+			submitCall(t, c, "billing/refund", "Accept", "*/*")
+		}
+	}
+	fail(3)
+	page.waitFor("the dead letters are chosen", jsClickLink("Dead letters 3"))
+	page.waitFor("deleting asks first", jsClickButton("Delete all"))
+	page.waitFor("it counts them", jsPageContains("Delete 3 dead letters of billing?"))
+	fail(2)
+	page.waitFor("more calls fail meanwhile", jsCallCount("Dead", 5))
+	page.waitFor("it is confirmed", "document.querySelector('dialog .sure').click(), true")
+	page.waitFor("only those counted are deleted", jsPageContains("3 dead letters deleted."))
+	page.waitFor("the others are left", jsCallCount("Dead", 2))
 }
 
 // testFindsCallInBacklog uses delayed calls, because a list has to scan all of those, and as many finished ones.

@@ -17,6 +17,12 @@ import (
 // expectOperatorResponse sends a request such as "GET /async-calls" to the leader, and returns the response's body.
 func (c *cluster) expectOperatorResponse(request, function, query string, status uint32, text string) string {
 	c.t.Helper()
+	return string(c.askLeader(request, function, query, status, text).GetBody())
+}
+
+// askLeader is like expectOperatorResponse, but returns the whole response.
+func (c *cluster) askLeader(request, function, query string, status uint32, text string) *wire.AskResponse {
+	c.t.Helper()
 	method, route, _ := strings.Cut(request, " ")
 	address, _ := c.waitForLeader().Addr()
 	client := wireconnect.NewAskServiceClient(c.newHTTPClient(), "http://"+address.String(),
@@ -35,7 +41,17 @@ func (c *cluster) expectOperatorResponse(request, function, query string, status
 	if r.Msg.GetStatus() != status || !strings.Contains(body, text) {
 		c.t.Fatalf("%s %s %s: %d %s, want %d %s", request, function, query, r.Msg.GetStatus(), body, status, text)
 	}
-	return body
+	return r.Msg
+}
+
+// countCalls checks the number of a function's calls in a state, and returns the query that selects those calls.
+func (c *cluster) countCalls(function, state string, want int) (query string) {
+	c.t.Helper()
+	header := c.askLeader("GET /async-calls", function, "count=true&state="+state, http.StatusOK, "").GetHeader()
+	if got := header["Slimfaas-Count"]; got != fmt.Sprint(want) {
+		c.t.Fatalf("count of %s calls = %q, want %d", state, got, want)
+	}
+	return "state=" + state + "&counted=" + header["Slimfaas-Counted"]
 }
 
 // listCalls returns the unfinished calls of a function, or of all functions if it is "".

@@ -69,3 +69,49 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		c.expectOperatorResponse("DELETE /async-calls", "other", "state=Running", 400, "cannot be cancelled")
 	})
 }
+
+func TestBulkActionsTouchOnlyCountedCalls(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.putFunction("f", withRetryDelays(1, 3600), "f-0")
+		leader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
+		edge.startHeartbeats(t.Context())
+		client := c.clientAs("edge", leader)
+
+		noDeadLetters := c.countCalls("f", "Dead", 0)
+		c.submitCall(client, "f")
+		failsLater := edge.nextGrant()
+		c.submitCall(client, "f")
+		edge.failNext(400, 0, "")
+		dead := c.countCalls("f", "Dead", 1)
+		edge.respond(failsLater, 400)
+		edge.expectAck(failsLater, wire.Code_CODE_OK)
+		c.countCalls("f", "Dead", 2)
+		c.redriveDeadLetters("f", noDeadLetters, 0)
+		c.expectOperatorResponse("DELETE /dead-letters/{}", "f", dead, 200, `{"Purged":1}`)
+		c.expectOperatorResponse("DELETE /dead-letters/{}", "f", "counted=", 400, "is empty")
+
+		c.submitCall(client, "f")
+		failsLater = edge.nextGrant()
+		countedID := c.submitCall(client, "f")
+		edge.failNext(500, 0, "")
+		retrying := c.countCalls("f", "Retrying", 1)
+		edge.failNext(500, 0, "") // the counted call has another attempt while the operator decides
+		edge.respond(failsLater, 500)
+		edge.expectAck(failsLater, wire.Code_CODE_OK)
+		c.countCalls("f", "Retrying", 2)
+		c.cancelCalls("f", retrying, 1)
+		c.waitForFinalState(client, countedID, stateCancelled, 2)
+
+		c.putFunction("f", withRetryDelays(1, 3600)) // without a replica
+		c.submitCall(client, "f")
+		queued := c.countCalls("f", "Queued", 1)
+		c.submitCall(client, "f")
+		c.redriveDeadLetters("f", "", 1) // an older call, which was not queued then
+		c.expectOperatorResponse("DELETE /async-calls", "other", queued, 409, "Count them again")
+		c.cancelCalls("f", queued, 1)
+		time.Sleep(16 * time.Minute)
+		c.expectOperatorResponse("DELETE /async-calls", "f", queued, 409, "Count them again")
+		c.countCalls("f", "Queued", 2)
+	})
+}

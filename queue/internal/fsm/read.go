@@ -89,6 +89,14 @@ func (m *Machine) ExcessDeadLetters(maxPerFunction, maxTotal uint64) (function s
 	}
 }
 
+// DeadLetterCountOf returns the number of a function's dead letters.
+func (m *Machine) DeadLetterCountOf(function string) int {
+	if f := m.functions[function]; f != nil {
+		return f.deadLetters.length
+	}
+	return 0
+}
+
 // DeadLettersOf returns a function's dead letters, newest first, starting after the call afterID. A zero ID
 // starts with the newest. ok is false if afterID is not a dead letter of the function.
 func (m *Machine) DeadLettersOf(function string, afterID raftcmd.ID) (calls iter.Seq[Call], ok bool) {

@@ -11,10 +11,11 @@ import (
 
 // Selection is a filter for unfinished calls.
 type Selection struct {
-	Function string  // empty selects all functions
-	States   []State // empty selects all unfinished states
-	AfterSeq uint64  // only calls with a higher Call.Seq
-	MaxSeq   uint64  // only calls up to this Call.Seq; 0 means no upper bound
+	Function string   // empty selects all functions
+	States   []State  // empty selects all unfinished states
+	AfterSeq uint64   // only calls with a higher Call.Seq
+	MaxSeq   uint64   // only calls up to this Call.Seq; 0 means no upper bound
+	Among    []uint64 // unless nil, only calls whose Call.Seq is in this result of SelectSeqs
 
 	OnlyRetries bool       // only calls that wait for a retry
 	OnlyDelays  bool       // only calls that wait for the delay that their caller asked for
@@ -22,8 +23,44 @@ type Selection struct {
 }
 
 func (s Selection) matches(seq uint64, state State) bool {
-	return seq > s.AfterSeq && (s.MaxSeq == 0 || seq <= s.MaxSeq) &&
-		(len(s.States) == 0 || slices.Contains(s.States, state))
+	if seq <= s.AfterSeq || (s.MaxSeq != 0 && seq > s.MaxSeq) {
+		return false
+	}
+	if len(s.States) > 0 && !slices.Contains(s.States, state) {
+		return false
+	}
+	_, isAmong := slices.BinarySearch(s.Among, seq)
+	return s.Among == nil || isAmong
+}
+
+// matchesWait reports whether c passes OnlyRetries and OnlyDelays.
+func (s Selection) matchesWait(c *call) bool {
+	if c.waitsForRetry() {
+		return !s.OnlyDelays
+	}
+	return !s.OnlyRetries
+}
+
+// SelectSeqs returns the sorted sequence numbers of the calls that match s, which must name a function. It ignores
+// s.SameKeyAs. The result is never nil.
+func (m *Machine) SelectSeqs(s Selection) []uint64 {
+	seqs := []uint64{}
+	fn := m.functions[s.Function]
+	if fn == nil {
+		return seqs
+	}
+	for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
+		if c.function == fn && s.matches(c.seq, c.state) && s.matchesWait(c) {
+			seqs = append(seqs, c.seq)
+		}
+	}
+	for compact := range m.backlog.all() {
+		if compact.functionNumber == fn.number && s.matches(compact.seq, Queued) {
+			seqs = append(seqs, compact.seq)
+		}
+	}
+	slices.Sort(seqs)
+	return seqs
 }
 
 // LastSeq returns the most recently allocated sequence number.
@@ -54,10 +91,7 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	// the latest of them on top.
 	earliestMatches := priority.New(func(a, b *call) bool { return a.seq > b.seq })
 	for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
-		if (fn != nil && c.function != fn) || !s.matches(c.seq, c.state) {
-			continue
-		}
-		if (s.OnlyRetries && !c.waitsForRetry()) || (s.OnlyDelays && c.waitsForRetry()) {
+		if (fn != nil && c.function != fn) || !s.matches(c.seq, c.state) || !s.matchesWait(c) {
 			continue
 		}
 		if key != 0 && c.orderingKey != key {

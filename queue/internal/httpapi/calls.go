@@ -23,6 +23,16 @@ const MaxPageSize = 1000
 var ErrUnknownCursor = newRouteError(wire.Code_CODE_NOT_FOUND,
 	"The call in the after parameter does not exist or has expired. Omit after to restart from the first page.")
 
+// ErrUnknownCount means that the counted parameter is not a token that the leader knows.
+var ErrUnknownCount = newRouteError(wire.Code_CODE_CONFLICT,
+	"Nothing was changed, because the count of these calls is no longer valid. Count them again, and confirm that count.")
+
+// Count is a number of calls. A bulk action that is given its Token touches no other calls.
+type Count struct {
+	Calls uint64
+	Token string
+}
+
 // Page selects one page of a list of calls.
 type Page struct {
 	After raftcmd.ID // the cursor: the page starts after this call; zero for the first page
@@ -34,17 +44,19 @@ type Page struct {
 //
 // CancelWaiting cancels calls that have no attempt in progress, whether queued or delayed. Dead letters are
 // calls that failed permanently. RedriveDead puts them back into the queue, and PurgeDead deletes them; for
-// both, a zero id selects all dead letters of the function.
+// both, a zero id selects all dead letters of the function. token is that of a Count, or empty.
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	ListFinished(ctx context.Context, function string, page Page) ([]*wire.Call, error)
 	FinishedRetention() time.Duration
 	FindByIDSuffix(ctx context.Context, suffix []byte, limit uint32) ([]*wire.Call, error)
-	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
+	CountWaiting(context.Context, fsm.Selection) (Count, error)
+	CancelWaiting(ctx context.Context, selection fsm.Selection, page Page, token string) (count uint64, err error)
 	RetryNow(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 	ListDeadLetters(ctx context.Context, function string, page Page) ([]*wire.Call, error)
-	RedriveDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
-	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
+	CountDead(ctx context.Context, function string) (Count, error)
+	RedriveDead(ctx context.Context, function string, id raftcmd.ID, token string) (count uint64, err error)
+	PurgeDead(ctx context.Context, function string, id raftcmd.ID, token string) (count uint64, err error)
 }
 
 // statesByName maps the values of the state parameter to the states of unfinished calls. A Queued call is
@@ -74,6 +86,11 @@ func (r request) parseSelection() (fsm.Selection, Page, error) {
 }
 
 func (r request) listCalls(ctx context.Context) (any, error) {
+	if r.query.Has("count") {
+		if err := r.addCount(ctx); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case r.query.Has("shortId"):
 		return r.findByShortID(ctx)
@@ -91,6 +108,37 @@ func (r request) listCalls(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	return r.toCallSummaries(r.ListUnfinished(ctx, selection, page))
+}
+
+// addCount sets the response headers that say how many calls a bulk action with the same filter would touch.
+func (r request) addCount(ctx context.Context) error {
+	selection, _, err := r.parseSelection()
+	var count Count
+	switch {
+	case r.query.Get("count") != "true", r.function == "", r.stateParam() == "running", r.stateParam() == "finished",
+		r.query.Has("sameKeyAs"):
+		return badRequest("Use count=true with a function and the state Queued, Waiting, Retrying, Delayed or Dead.")
+	case r.stateParam() == "dead":
+		count, err = r.CountDead(ctx, r.function)
+	case err == nil:
+		count, err = r.CountWaiting(ctx, selection)
+	}
+	if err != nil {
+		return err
+	}
+	r.responseHeader.Set(callview.HeaderCount, strconv.FormatUint(count.Calls, 10))
+	r.responseHeader.Set(callview.HeaderCounted, count.Token)
+	return nil
+}
+
+// countToken returns the counted parameter of a bulk action, or "" if it has none.
+func (r request) countToken() (string, error) {
+	token := r.query.Get("counted")
+	if token == "" && r.query.Has("counted") { // an unset variable in a script must not select all calls
+		return "", badRequest("The counted parameter is empty. Set it to the " + callview.HeaderCounted +
+			" header of GET /async-calls?count=true.")
+	}
+	return token, nil
 }
 
 func (r request) listFinished(ctx context.Context) (any, error) {
@@ -132,7 +180,11 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 	case r.stateParam() == "running":
 		return nil, badRequest("Running calls cannot be cancelled. Set state to Queued or Waiting, or omit it for both.")
 	}
-	count, err := r.CancelWaiting(ctx, selection, page)
+	token, err := r.countToken()
+	if err != nil {
+		return nil, err
+	}
+	count, err := r.CancelWaiting(ctx, selection, page, token)
 	return callview.CancelResult{Cancelled: count}, err
 }
 
@@ -174,7 +226,11 @@ func (r request) redriveDead(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	count, err := r.RedriveDead(ctx, r.function, id)
+	token, err := r.countToken()
+	if err != nil {
+		return nil, err
+	}
+	count, err := r.RedriveDead(ctx, r.function, id, token)
 	return callview.RedriveResult{Redriven: count}, err
 }
 
@@ -184,7 +240,11 @@ func (r request) purgeDead(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	count, err := r.PurgeDead(ctx, r.function, id)
+	token, err := r.countToken()
+	if err != nil {
+		return nil, err
+	}
+	count, err := r.PurgeDead(ctx, r.function, id, token)
 	return callview.PurgeResult{Purged: count}, err
 }
 

@@ -3,23 +3,31 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// cancelBatchSize limits the cancellations per proposal, so that neither the scan nor the log entry takes
-// long.
-const cancelBatchSize = 5000
+const (
+	// cancelBatchSize limits the cancellations per proposal, so that neither the scan nor the log entry takes
+	// long.
+	cancelBatchSize = 5000
+	// maxCounts and countTTL bound recentCounts, which takes 8 bytes for each counted call.
+	maxCounts = 8
+	countTTL  = 15 * time.Minute
+)
 
 // ListUnfinished lists unfinished async calls, oldest first, starting after the call with the ID page.After.
 func (l leaderAPI) ListUnfinished(
@@ -73,23 +81,23 @@ func (l leaderAPI) listPage(
 // CancelWaiting cancels the selected calls of one function that wait for their first attempt or for a retry,
 // and returns their number. It starts after the call with the ID bounds.After, and cancels at most
 // bounds.Limit calls; a Limit of 0 means all. A call whose attempt starts in the meantime is not canceled.
-func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, bounds httpapi.Page) (uint64, error) {
+//
+// It touches only the calls that CountWaiting has counted under token or, without one, those that match at its start.
+func (l leaderAPI) CancelWaiting(
+	ctx context.Context, selection fsm.Selection, bounds httpapi.Page, token string,
+) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
 			errors.New("only the waiting calls of one function can be cancelled"))
 	}
-	if selection.States == nil {
-		selection.States = []fsm.State{fsm.Queued, fsm.Delayed}
-	}
+	selection = onlyWaiting(selection)
 	function, cursorID, remainingCalls := selection.Function, bounds.After, int(bounds.Limit)
 	if remainingCalls == 0 {
 		remainingCalls = math.MaxInt
 	}
-	var cursorErr error
+	var selectErr error
 	count, err := l.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
-		// MaxSeq is 0 only in the first batch, which sets it to the newest call so that later arrivals are
-		// not canceled.
-		isFirstBatch := selection.MaxSeq == 0
+		isFirstBatch := selection.Among == nil
 		if isFirstBatch {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
@@ -97,22 +105,27 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 		}
 		var batch []fsm.Call
 		limit := min(remainingCalls, cancelBatchSize)
+		var maxMessages uint64
 		l.config.Node.View(func(m *fsm.Machine) {
 			if isFirstBatch {
 				cursorCall, ok := m.Call(cursorID)
 				if !ok && cursorID != (raftcmd.ID{}) {
-					cursorErr = httpapi.ErrUnknownCursor
+					selectErr = httpapi.ErrUnknownCursor
 					return
 				}
 				selection.Function = l.config.Names.StoredNameFromPublic(m, function)
-				selection.AfterSeq, selection.MaxSeq = cursorCall.Seq, m.LastSeq()
+				selection.AfterSeq = cursorCall.Seq
+				selection.Among, maxMessages, selectErr = l.counts.cancellable(m, selection, token)
+				if selectErr != nil {
+					return
+				}
 			}
 			batch = m.SelectCalls(selection, limit)
 		})
 		// The rest of a subscriber's backlog goes first, or it would take the place of the cancelled calls. The calls
 		// follow in the next batch.
-		if isFirstBatch && cursorErr == nil && slices.Contains(selection.States, fsm.Queued) {
-			processed, err = l.config.Streams.Skip(ctx, selection.Function, uint64(remainingCalls-len(batch)))
+		if isFirstBatch && selectErr == nil && slices.Contains(selection.States, fsm.Queued) {
+			processed, err = l.config.Streams.Skip(ctx, selection.Function, min(maxMessages, uint64(remainingCalls-len(batch))))
 			if err != nil || processed > 0 {
 				remainingCalls -= int(processed)
 				return processed, remainingCalls > 0, err
@@ -138,7 +151,75 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 		remainingCalls -= len(batch)
 		return processed, len(batch) == limit && remainingCalls > 0, nil
 	})
-	return count, cmp.Or(err, cursorErr)
+	return count, cmp.Or(err, selectErr)
+}
+
+// onlyWaiting limits a selection without states to the calls that can be cancelled.
+func onlyWaiting(selection fsm.Selection) fsm.Selection {
+	if selection.States == nil {
+		selection.States = []fsm.State{fsm.Queued, fsm.Delayed}
+	}
+	return selection
+}
+
+// CountWaiting counts the calls that CancelWaiting would cancel now, and returns a token that stands for them.
+func (l leaderAPI) CountWaiting(ctx context.Context, selection fsm.Selection) (httpapi.Count, error) {
+	counted := &countedCalls{token: rand.Text()}
+	err := l.ReadState(ctx, func(m *fsm.Machine) {
+		selection.Function = l.config.Names.StoredNameFromPublic(m, selection.Function)
+		counted.function = selection.Function
+		counted.seqs = m.SelectSeqs(onlyWaiting(selection))
+		counted.streamEnds = fsm.StateOf[*stream.State](m).EndsFor(selection.Function)
+	})
+	if err != nil {
+		return httpapi.Count{}, err
+	}
+	l.counts.add(counted)
+	return httpapi.Count{Calls: uint64(len(counted.seqs)), Token: counted.token}, nil
+}
+
+// countedCalls is what waited for a function when an operator asked. The state does not record since when a call has
+// been in its state, and a retrying call leaves it with each attempt, so a point in time could not select them.
+type countedCalls struct {
+	token, function string
+	seqs            []uint64
+	streamEnds      stream.Ends
+}
+
+// recentCounts holds the last maxCounts results of CountWaiting, each for countTTL. They are not replicated.
+type recentCounts struct {
+	mu  sync.Mutex
+	all []*countedCalls
+}
+
+func (r *recentCounts) add(counted *countedCalls) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.all = append(slices.Delete(r.all, 0, max(0, len(r.all)+1-maxCounts)), counted)
+	token := counted.token
+	time.AfterFunc(countTTL, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.all = slices.DeleteFunc(r.all, func(c *countedCalls) bool { return c.token == token })
+	})
+}
+
+// cancellable returns the calls that were counted under token, and how many stream messages are as old as that count.
+// Without a token, it returns what matches now.
+func (r *recentCounts) cancellable(
+	m *fsm.Machine, selection fsm.Selection, token string,
+) (seqs []uint64, maxMessages uint64, err error) {
+	if token == "" {
+		return m.SelectSeqs(selection), math.MaxUint64, nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.all {
+		if c.token == token && c.function == selection.Function {
+			return c.seqs, fsm.StateOf[*stream.State](m).SkippableUpTo(c.function, c.streamEnds), nil
+		}
+	}
+	return nil, 0, httpapi.ErrUnknownCount
 }
 
 // runInBatches calls runBatch until it reports no more work, and returns the sum of its counts. If a batch

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"strconv"
 
 	"connectrpc.com/connect"
 
@@ -49,32 +51,60 @@ func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page ht
 	})
 }
 
+// CountDead counts a function's dead letters, and returns a token that stands for them.
+func (l leaderAPI) CountDead(ctx context.Context, function string) (count httpapi.Count, err error) {
+	err = l.ReadState(ctx, func(m *fsm.Machine) {
+		storedName := l.config.Names.StoredNameFromPublic(m, function)
+		count.Calls = uint64(m.DeadLetterCountOf(storedName))
+		count.Token = strconv.FormatUint(lastDeadFinishOrder(m, storedName), 10)
+	})
+	return count, err
+}
+
+// lastDeadFinishOrder returns the FinishOrder of a function's newest dead letter, or 0 if it has none. Every call that
+// fails later gets a higher one.
+func lastDeadFinishOrder(m *fsm.Machine, storedName string) uint64 {
+	calls, _ := m.DeadLettersOf(storedName, raftcmd.ID{})
+	for newest := range calls {
+		return newest.FinishOrder
+	}
+	return 0
+}
+
 // RedriveDead puts the dead letter with the given ID back into the queue, or all dead letters of the function
 // if id is zero. It returns how many calls it requeued.
-func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
+func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID, token string) (uint64, error) {
+	return l.applyToDeadLetters(ctx, function, id, token, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Redrive{DeadLetterSelector: d}
 	})
 }
 
 // PurgeDead deletes the dead letter with the given ID, or all dead letters of the function if id is zero. It
 // returns how many it deleted.
-func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
+func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID, token string) (uint64, error) {
+	return l.applyToDeadLetters(ctx, function, id, token, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Purge{DeadLetterSelector: d}
 	})
 }
 
 // applyToDeadLetters proposes the commands that newCommand builds, in batches, until all selected dead
-// letters have been processed. Calls that become dead letters in the meantime are left alone.
+// letters have been processed. Calls that become dead letters in the meantime are left alone, as are those that have
+// since CountDead returned token, unless that is empty.
 func (s *Server) applyToDeadLetters(
-	ctx context.Context, function string, id raftcmd.ID, newCommand func(raftcmd.DeadLetterSelector) raftcmd.Command,
+	ctx context.Context, function string, id raftcmd.ID, token string,
+	newCommand func(raftcmd.DeadLetterSelector) raftcmd.Command,
 ) (count uint64, err error) {
 	if function == "" || len(function) > maxNameBytes {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
 			fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxNameBytes))
 	}
 	selector := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
+	lastCounted, err := strconv.ParseUint(token, 10, 64)
+	if token == "" {
+		lastCounted = math.MaxUint64
+	} else if err != nil {
+		return 0, httpapi.ErrUnknownCount
+	}
 	return s.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
 		// In the first batch, look up the name under which the function's calls are stored.
 		if selector.Function == "" {
@@ -83,15 +113,10 @@ func (s *Server) applyToDeadLetters(
 			}
 			selector.Function = cmp.Or(s.resolveStoredName(function), function)
 		}
-		// In the first batch, limit the selection to the dead letters that exist now. FinishOrder increases
-		// with each call that finishes, so the newest dead letter, which is yielded first, has the highest.
+		// In the first batch, limit the selection to the dead letters that exist now.
 		if selector.ID == (raftcmd.ID{}) && selector.MaxFinishOrder == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
-				calls, _ := m.DeadLettersOf(selector.Function, raftcmd.ID{})
-				for newest := range calls {
-					selector.MaxFinishOrder = newest.FinishOrder
-					return
-				}
+				selector.MaxFinishOrder = min(lastCounted, lastDeadFinishOrder(m, selector.Function))
 			})
 			if selector.MaxFinishOrder == 0 {
 				return 0, false, nil // no dead letters

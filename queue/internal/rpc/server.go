@@ -189,6 +189,7 @@ type Server struct {
 	workerNames      workerNameTracker
 	hostChangeCount  atomic.Uint64 // log entries that have changed the reserved hosts
 
+	counts              recentCounts
 	refusals            refusalLog
 	leadingScalerSeenAt atomic.Pointer[time.Time] // nil until one has called
 }

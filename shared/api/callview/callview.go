@@ -54,6 +54,13 @@ func (s *Status) NotePause(isFunctionPaused bool) {
 // HeaderRetention is the header in which a list of finished calls says how many seconds they are retained.
 const HeaderRetention = "SlimFaas-Retention"
 
+// With count=true, a list of calls has their total number in HeaderCount, and a token that stands for them in
+// HeaderCounted. A bulk action that gets the token as its counted parameter touches no other calls.
+const (
+	HeaderCount   = "SlimFaas-Count"
+	HeaderCounted = "SlimFaas-Counted"
+)
+
 // States maps call states to their names in the API.
 var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_QUEUED:    "Queued",

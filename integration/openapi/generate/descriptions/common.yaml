@@ -145,6 +145,17 @@ parameters:
   cancelLimit:
     {name: limit, in: query, type: integer, text: "Cancels at most this many calls (1 to 1000) instead of all."}
   afterCall: {name: after, in: query, text: "Starts after the call with this ID, such as the last on a page."}
+  countCalls:
+    name: count
+    in: query
+    type: boolean
+    text: >-
+      With `true` and a function, counts the dead letters or the calls that can be cancelled in this state, on all pages.
+  counted:
+    in: query
+    text: >-
+      The `SlimFaas-Counted` header of a list. Calls that have arrived or reached the state since then are left alone.
+      A count of waiting calls lasts for at most 15 minutes, and ends when the queue's leader changes. It then gets 409.
   deadLetter: {name: id, in: query, text: The ID of one dead letter. The default is all of the function's.}
   tail:
     in: query
@@ -180,7 +191,7 @@ parameters:
   ttl:
     in: query
     type: integer
-    text: The time until the item expires, in milliseconds. An item that is written without `ttl` does not expire.
+    text: The time until the item expires, in milliseconds, from 1. An item that is written without `ttl` does not expire.
   counterTtl:
     name: ttl
     in: query
@@ -262,6 +273,8 @@ headers:
   SlimFaas-Asleep: "`true` if the edge responded to an uptime monitor on behalf of a sleeping function."
   SlimFaas-Call-State: For a duplicate, the state of the first call, or `Unknown` if it is no longer available.
   SlimFaas-Detail: The rule that an invalid ID violates.
+  SlimFaas-Count: With `count=true`, the number of calls on all pages.
+  SlimFaas-Counted: With `count=true`, the value for the `counted` parameter of a request that changes these calls.
   SlimFaas-Duplicate: "`true` if the request repeated an `Idempotency-Key`, so that nothing new was stored."
   SlimFaas-Element-Id: The ID of the async call or job run.
   SlimFaas-Log-Times-Applied: "`true` if the edge applied `since` or `timestamps`, and absent if it did not."

@@ -63,7 +63,7 @@ sections:
         text: The call is stored on a majority of the queue nodes.
         headers: [SlimFaas-Element-Id, SlimFaas-Duplicate, SlimFaas-Call-State, SlimFaas-Ordering-Key]
     problems: [bad-request, body-too-slow, body-too-large, too-large, idempotency-key-reused, full, caller-limit,
-      unavailable, outcome-unknown, conflict]
+      accepted-for-other-credentials, unavailable, outcome-unknown, conflict]
     example: |
       id=$(curl -s -X POST http://127.0.0.1:30021/async-function/shop/hello/you \
         -H 'SlimFaas-Keep-Result: 1h' -w '%header{SlimFaas-Element-Id}')
@@ -92,7 +92,8 @@ sections:
     summary: Get the result of a call
     text: >-
       Replays the function's response to a call that was submitted with `SlimFaas-Keep-Result`, with its status,
-      headers and body. Until the call has finished, the response is 409.
+      headers and body. A gzip body is unpacked unless the request accepts gzip. Until the call has finished, the
+      response is 409.
     responses:
       200: {text: The function's response., media: ["*/*"]}
       default: {text: "The function's response, with whatever status it chose.", media: ["*/*"]}
@@ -123,9 +124,12 @@ sections:
     text: >-
       Lists unfinished calls, oldest first. With `state=Dead` or `state=Finished`, it lists the newest first. Finished
       calls have a method and path only while an edge remembers them, and do not include stream deliveries.
-    parameters: [functionFilter, stateFilter, sameKeyAs, shortId, callLimit, afterCall]
+    parameters: [functionFilter, stateFilter, sameKeyAs, shortId, callLimit, afterCall, countCalls]
     responses:
-      200: {text: One page of calls., json: "[]CallSummary", headers: [SlimFaas-Retention]}
+      200:
+        text: One page of calls.
+        json: "[]CallSummary"
+        headers: [SlimFaas-Retention, SlimFaas-Count, SlimFaas-Counted]
     problems: [bad-request, unavailable]
     example: |
       curl 'http://127.0.0.1:30031/async-calls?function=shop&state=Waiting'
@@ -133,10 +137,10 @@ sections:
     id: cancelCalls
     summary: Cancel many calls
     text: Cancels the calls of a function that are not running. After a 503, repeat the request to finish the work.
-    parameters: [functionRequired, stateToCancel, cancelLimit, afterCall]
+    parameters: [functionRequired, stateToCancel, cancelLimit, afterCall, counted]
     responses:
       200: {text: The calls are cancelled., json: CancelResult}
-    problems: [bad-request, unavailable, outcome-unknown]
+    problems: [bad-request, conflict, unavailable, outcome-unknown]
   - route: POST /async-calls/retry
     id: retryCalls
     summary: Retry waiting calls now
@@ -170,20 +174,20 @@ sections:
     id: purgeDeadLetters
     summary: Delete dead letters
     text: Deletes one or all of a function's dead letters. This cannot be undone.
-    parameters: [deadLetter]
+    parameters: [deadLetter, counted]
     responses:
       200: {text: The dead letters are deleted., json: PurgeResult}
-    problems: [bad-request, unavailable, outcome-unknown]
+    problems: [bad-request, conflict, unavailable, outcome-unknown]
   - route: POST /dead-letters/{function}/redrive
     id: redriveDeadLetters
     summary: Retry dead letters
     text: >-
       Puts one or all of a function's dead letters back into the queue. Each call keeps its ID, gets a full set of
       attempts, and loses its maximum age.
-    parameters: [deadLetter]
+    parameters: [deadLetter, counted]
     responses:
       200: {text: The calls are queued again., json: RedriveResult}
-    problems: [bad-request, unavailable, outcome-unknown]
+    problems: [bad-request, conflict, unavailable, outcome-unknown]
     example: |
       curl -X POST http://127.0.0.1:30031/dead-letters/shop/redrive
 

@@ -243,3 +243,39 @@ func (s *State) HasBacklog(function string) bool {
 		return subscription.Lag > 0
 	})
 }
+
+// Ends holds the number of each stream's last message at one time.
+type Ends map[Generation]uint64
+
+// EndsFor returns the current ends of the streams to which a function subscribes.
+func (s *State) EndsFor(function string) Ends {
+	ends := Ends{}
+	for _, stream := range s.all {
+		if sub, _ := stream.findSubscription(function); sub != nil {
+			ends[stream.generation] = stream.record.GetLast()
+		}
+	}
+	return ends
+}
+
+// SkippableUpTo returns how many of a function's messages a skip command can drop before it reaches one that was
+// published after ends.
+func (s *State) SkippableUpTo(function string, ends Ends) (count uint64) {
+	for _, stream := range s.all {
+		sub, _ := stream.findSubscription(function)
+		if sub == nil {
+			continue
+		}
+		end := ends[stream.generation]
+		for number := sub.record.GetNext(); number <= stream.record.GetLast(); number++ {
+			if !s.isAddressedTo(stream.message(number), sub) {
+				continue
+			}
+			if number > end {
+				return count
+			}
+			count++
+		}
+	}
+	return count
+}

@@ -22,6 +22,16 @@ export async function request(method, path, body) {
   return response.headers.get("Content-Type")?.includes("json") ? response.json() : response.text();
 }
 
+// countCalls asks the queue how many calls of a function are in a state. A bulk action that has counted as its
+// parameter touches no other calls, however long the operator takes to confirm it.
+export async function countCalls(name, state) {
+  const query = new URLSearchParams({ function: name, state, count: true, limit: 1 });
+  const { headers } = await send("GET", `async-calls?${query}`);
+  const counted = headers.get("SlimFaas-Counted");
+  if (!counted) throw new Error("The queue runs an older release. Finish its upgrade, or use the command line.");
+  return { count: Number(headers.get("SlimFaas-Count")), counted };
+}
+
 const throttleMs = 1000;
 
 // throttle returns a function that calls load immediately, but at most once a second.

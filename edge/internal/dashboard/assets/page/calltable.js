@@ -1,7 +1,7 @@
 // The table of async calls, and what the views of calls have in common.
 
 import { Component, html } from "./preact-htm.js";
-import { request, send } from "./api.js";
+import { countCalls, request, send } from "./api.js";
 import { ConfirmDialog } from "./confirm.js";
 import { escapeBidi, formatDuration, formatSeconds, formatTime, pluralize } from "./format.js";
 import { callLink, hashLink } from "./links.js";
@@ -164,7 +164,7 @@ export class CallTable extends Polled {
     return html`
       <div class=${this.isFinished ? "call-list finished" : "call-list"}>
         ${rows && query.function && cancellableStates.includes(query.state) && html`
-          <${WaitingCallActions} query=${query} count=${after || hasMore ? undefined : rows.length}
+          <${WaitingCallActions} query=${query} isEmpty=${rows.length === 0} hasPages=${after || hasMore}
             done=${() => this.poll()} />`}
         ${query.shortId && rows?.length > 1 && html`<p class="quiet">${rows.length} calls have this short ID.</p>`}
         ${this.retention && html`
@@ -204,8 +204,15 @@ class BulkAction extends Component {
     this.props.done();
   }
 
-  confirm(text, yes, ...how) {
-    this.setState({ confirmation: { text, yes, do: () => this.act(...how) } });
+  // confirm asks about the calls that match query now, and acts only on those. question turns their number into text.
+  async confirm(query, question, yes, method, path, describe) {
+    try {
+      const { count, counted } = await countCalls(query.function, query.state);
+      const act = () => this.act(method, `${path}?${new URLSearchParams({ ...query, counted })}`, describe);
+      this.setState({ confirmation: { text: question(count), yes, do: act } });
+    } catch (error) {
+      this.setState({ note: error.message });
+    }
   }
 
   render(props, { note }) {
@@ -222,18 +229,19 @@ class BulkAction extends Component {
 // The states whose calls can all be cancelled. "All pending" is not among them, because it includes running calls.
 const cancellableStates = ["Retrying", "Queued", "Delayed"];
 
-// WaitingCallActions acts on all calls of a function in one state. count is undefined if they fill several pages.
+// WaitingCallActions acts on all calls of a function in one state.
 class WaitingCallActions extends BulkAction {
-  renderButtons({ query: { function: name, state }, count }) {
-    if (count === 0) return null;
+  renderButtons({ query: { function: name, state }, isEmpty, hasPages }) {
+    if (isEmpty) return null;
     const noun = `${state.toLowerCase()} call`;
-    const which = count ? `${pluralize(count, noun)} of ${name}` : `the ${noun}s of ${name} on all pages`;
+    const which = (n) =>
+      (hasPages ? `the ${noun}s of ${name} on all pages (${n} in all)` : `${pluralize(n, noun)} of ${name}`);
     const backlog = state === "Queued" ? ", and any stream messages that it has yet to receive" : "";
     const retry = () => this.act("POST", `async-calls/retry?${new URLSearchParams({ function: name })}`,
       ({ Retried }) => (Retried ? `Retry requested for ${pluralize(Retried, "call")}.` : "No call waits for a retry."));
-    const cancel = () => this.confirm(`Cancel ${which}${backlog}? This cannot be undone.`, "Cancel calls",
-      "DELETE", `async-calls?${new URLSearchParams({ function: name, state })}`,
-      ({ Cancelled }) => `${pluralize(Cancelled, "call")} cancelled.`);
+    const cancel = () => this.confirm({ function: name, state },
+      (n) => `Cancel ${which(n)}${backlog}? This cannot be undone.`, "Cancel calls",
+      "DELETE", "async-calls", ({ Cancelled }) => `${pluralize(Cancelled, "call")} cancelled.`);
     return html`
       <span class="actions">
         ${state === "Retrying" && html`<button onClick=${retry}>Retry all now</button>`}
@@ -247,10 +255,11 @@ class WaitingCallActions extends BulkAction {
 export class DeadLetterActions extends BulkAction {
   renderButtons({ f: { Name, Dead } }) {
     const deadLetters = (n) => pluralize(n, "dead letter");
-    const redrive = () => this.confirm(`Redrive ${deadLetters(Dead)} of ${Name}?`, "Redrive",
+    const query = { function: Name, state: "Dead" };
+    const redrive = () => this.confirm(query, (n) => `Redrive ${deadLetters(n)} of ${Name}?`, "Redrive",
       "POST", `dead-letters/${Name}/redrive`, (result) => `${deadLetters(result.Redriven)} redriven.`);
-    const purge = () => this.confirm(`Delete ${deadLetters(Dead)} of ${Name}? This cannot be undone.`, "Delete",
-      "DELETE", `dead-letters/${Name}`, (result) => `${deadLetters(result.Purged)} deleted.`);
+    const purge = () => this.confirm(query, (n) => `Delete ${deadLetters(n)} of ${Name}? This cannot be undone.`,
+      "Delete", "DELETE", `dead-letters/${Name}`, (result) => `${deadLetters(result.Purged)} deleted.`);
     return Dead > 0 && html`
       <span class="actions">
         <strong>${pluralize(Dead, "call")} failed permanently.</strong>
