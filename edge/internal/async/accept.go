@@ -101,6 +101,7 @@ func (a Enqueuer) Enqueue(
 		hash := storedrequest.Fingerprint(request)
 		accept.IdempotencyKey = opts.IdempotencyKey
 		accept.RequestHash = hash[:]
+		accept.FormHash = storedrequest.FormFingerprint(request)
 		accept.Caller = opts.Caller[:]
 	}
 	return a.submitAcceptOp(ctx, id, accept, opts.OrderingKey)

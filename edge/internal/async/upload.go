@@ -96,8 +96,10 @@ func (u *Uploader) Enqueue(
 		}
 	}
 	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.CallerKind, checksum: crc32.New(crc32cTable)}
+	var bodyHash *storedrequest.BodyHash
 	if opts.IdempotencyKey != "" {
-		up.bodyHash = sha256.New()
+		bodyHash = storedrequest.NewBodyHash(storedrequest.ContentTypeOf(request))
+		up.bodyHash = bodyHash
 	}
 	if err := up.sendParts(ctx, body); err != nil {
 		up.abortUpload(ctx)
@@ -106,9 +108,10 @@ func (u *Uploader) Enqueue(
 	accept := newAcceptOp(id, function, payload, opts)
 	accept.Parts, accept.BodySize, accept.BodySum = up.partCount, up.bytesRead, up.checksum.Sum32()
 	if opts.IdempotencyKey != "" {
-		hash := storedrequest.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
+		hash, formHash := bodyHash.Fingerprints(request)
 		accept.IdempotencyKey = opts.IdempotencyKey
 		accept.RequestHash = hash[:]
+		accept.FormHash = formHash
 		accept.Caller = opts.Caller[:]
 	}
 	receipt, err := Enqueuer{Queue: u.queue}.submitAcceptOp(ctx, id, accept, opts.OrderingKey)
@@ -131,8 +134,9 @@ func (u *Uploader) UploadFile(
 ) (size uint64, err error) {
 	id := callid.New()
 	up := &upload{Uploader: u, id: id, isFile: true, checksum: crc32.New(crc32cTable)}
+	bodyHash := sha256.New()
 	if needsHash {
-		up.bodyHash = sha256.New()
+		up.bodyHash = bodyHash
 	}
 	// The abort runs after success too. It drops only the parts that createFile has not turned into a file.
 	defer up.abortUpload(ctx)
@@ -144,7 +148,7 @@ func (u *Uploader) UploadFile(
 	}
 	uploaded := &wire.DataUpload{Id: id[:], Size: up.bytesRead, Sum: up.checksum.Sum32()}
 	if needsHash {
-		uploaded.Hash = up.bodyHash.Sum(nil)
+		uploaded.Hash = bodyHash.Sum(nil)
 	}
 	createFile(uploaded)
 	return up.bytesRead, nil
@@ -167,7 +171,7 @@ type upload struct {
 	bytesRead  uint64
 	// checksum is the CRC-32C of the bytes read so far.
 	checksum hash.Hash32
-	bodyHash hash.Hash // SHA-256 of the body; nil if not needed
+	bodyHash io.Writer // also gets the body; nil if not needed
 }
 
 // sendParts reads body to its end and submits it in parts. It returns once the queue has stored all parts or,

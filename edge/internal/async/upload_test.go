@@ -392,3 +392,27 @@ func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 type sessionFunc func(context.Context) (uint64, error)
 
 func (f sessionFunc) Session(ctx context.Context) (uint64, error) { return f(ctx) }
+
+func TestFormHasOneFormHashWhateverItsBoundary(t *testing.T) {
+	t.Parallel()
+	newForm := func(boundary string) (request *wire.StoredRequest, body []byte) {
+		contentType := &wire.Header{Name: "Content-Type", Values: []string{"multipart/form-data; boundary=" + boundary}}
+		return &wire.StoredRequest{Method: "POST", Headers: []*wire.Header{contentType}},
+			[]byte("--" + boundary + "\r\n\r\ntea\r\n--" + boundary + "--\r\n")
+	}
+	options := storedrequest.CallOptions{IdempotencyKey: "k"}
+	inline, streamed := &fakeUploadQueue{}, &fakeUploadQueue{}
+	request, body := newForm("first")
+	request.Body = body
+	if _, err := (Enqueuer{Queue: inline}).Enqueue(t.Context(), "f", request, options); err != nil {
+		t.Fatal(err)
+	}
+	request, body = newForm("second")
+	uploader := NewUploader(streamed, sessionFunc(fixedSession))
+	if _, err := uploader.Enqueue(t.Context(), "f", request, testBody{bytes.NewReader(body)}, options); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := streamed.accept.GetFormHash(), inline.accept.GetFormHash(); len(got) == 0 || !bytes.Equal(got, want) {
+		t.Errorf("FormHash of the streamed form = %x, want that of the inline one, %x", got, want)
+	}
+}

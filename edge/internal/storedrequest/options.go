@@ -37,7 +37,7 @@ type CallOptions struct {
 	// Workload identifies the Kubernetes workload behind the function name when the call is accepted, so that
 	// the call is not delivered to another workload that later takes the name.
 	Workload string
-	// Attributes are the result of EncodeAttributes.
+	// Attributes are the result of EncodeAttributes or WithCredentials.
 	Attributes string
 	// OrderingKey is the result of access.Principal.OrderingKey, or 0.
 	OrderingKey uint64
@@ -94,7 +94,7 @@ func parseDuration(text string) (time.Duration, bool) {
 // covers the method, path, query, Content-Type, Content-Encoding, ordering key and body. Other headers, such as dates,
 // traces and tokens, may change between retries and are ignored.
 func Fingerprint(r *wire.StoredRequest) [wire.RequestHashSize]byte {
-	h, write := hashRequestMetadata(r)
+	h, write := hashRequestMetadata(r, "")
 	write(r.GetBody())
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
@@ -102,14 +102,15 @@ func Fingerprint(r *wire.StoredRequest) [wire.RequestHashSize]byte {
 // FingerprintStreamed is like Fingerprint for a request whose body was streamed, so that only its size and
 // SHA-256 are known. The result never equals the Fingerprint of a request with an inline body.
 func FingerprintStreamed(r *wire.StoredRequest, size uint64, bodyHash [sha256.Size]byte) [wire.RequestHashSize]byte {
-	h, write := hashRequestMetadata(r)
+	h, write := hashRequestMetadata(r, "")
 	write([]byte("body elsewhere"))
 	write(binary.BigEndian.AppendUint64(bodyHash[:], size))
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
 
 // hashRequestMetadata hashes the parts of r other than the body. write adds a length-prefixed value to h.
-func hashRequestMetadata(r *wire.StoredRequest) (h hash.Hash, write func([]byte)) {
+// contentType, unless it is empty, replaces that of r.
+func hashRequestMetadata(r *wire.StoredRequest, contentType string) (h hash.Hash, write func([]byte)) {
 	h = sha256.New()
 	write = func(part []byte) {
 		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part)))) // a hash never fails
@@ -122,6 +123,9 @@ func hashRequestMetadata(r *wire.StoredRequest) (h hash.Hash, write func([]byte)
 		for _, header := range r.GetHeaders() {
 			if header.GetName() == name {
 				for _, value := range header.GetValues() {
+					if name == "Content-Type" && contentType != "" {
+						value = contentType
+					}
 					write([]byte(value))
 				}
 			}

@@ -82,6 +82,38 @@ func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 	})
 }
 
+func TestRepeatedFormIsDuplicateAlsoAcrossUpgrade(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		client := c.clientAs("edge", c.waitForLeader())
+		withForm := func(key string, exact, form byte) func(*wire.Accept) {
+			return func(a *wire.Accept) {
+				withIdempotencyKey(key, exact)(a)
+				a.FormHash = bytes.Repeat([]byte{form}, wire.RequestHashSize)
+			}
+		}
+		ofOlderRelease := c.submitCallWith(client, "f", withIdempotencyKey("old", 1))
+		first := c.submitCallWith(client, "f", withForm("new", 1, 9))
+		for name, repeat := range map[string]struct {
+			edit   func(*wire.Accept)
+			wantID []byte // nil for a conflict
+		}{
+			"same bytes after the upgrade": {withForm("old", 1, 9), ofOlderRelease},
+			"same bytes":                   {withForm("new", 1, 9), first},
+			"other boundary":               {withForm("new", 2, 9), first},
+			"other file":                   {withForm("new", 3, 8), nil},
+		} {
+			op := acceptOp(newID(), "f", "x")
+			repeat.edit(op.GetAccept())
+			r := c.submit(client, op)[0]
+			if isConflict := r.GetCode() == wire.Code_CODE_CONFLICT; !bytes.Equal(r.GetId(), repeat.wantID) ||
+				isConflict != (repeat.wantID == nil) {
+				t.Errorf("%s: result = %v, want the ID %x, or a conflict without one", name, r, repeat.wantID)
+			}
+		}
+	})
+}
+
 func TestDelayedCallCanBeCancelled(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -286,7 +318,7 @@ func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 			expectElapsed(t, description, start, delay)
 			edge.respond(grant, 200)
 		}
-		expectFirstAttempt("the other call", next, 50*time.Millisecond) // after the first backoff of the busy replica
+		expectFirstAttempt("the other call", next, 0)
 		expectFirstAttempt("the refused call", id, 2500*time.Millisecond)
 		c.waitForFinalState(client, id, stateSucceeded, 1)
 		c.waitForFinalState(client, next, stateSucceeded, 1)

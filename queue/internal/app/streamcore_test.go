@@ -148,6 +148,45 @@ func TestStreamBacklogSurvivesLeaderChange(t *testing.T) {
 	})
 }
 
+func TestRepeatedFormIsOneMessageAlsoAcrossUpgrade(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1, allowStreams)
+		c.putFunction("billing", subscribeToOrders(3600, 1000))
+		c.awaitSubscribers("billing")
+		publish := func(key, formKey string) string {
+			p := newOrder(t, "form")
+			p.Key, p.FormKey = []byte(key), []byte(formKey)
+			return c.appendToStream(p)
+		}
+		if want, got := publish("bytes 1", ""), publish("bytes 1", "form 1"); got != want {
+			t.Errorf("the same bytes after the upgrade became message %s, want %s", got, want)
+		}
+		if want, got := publish("bytes 2", "form 2"), publish("bytes 3", "form 2"); got != want {
+			t.Errorf("a form with another boundary became message %s, want %s", got, want)
+		}
+	})
+}
+
+func TestBulkCancelKeepsMessagesPublishedAfterCount(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1, allowStreams)
+		c.putFunction("billing", subscribeToOrders(3600, 1000))
+		c.awaitSubscribers("billing")
+		const count, later = stream.MaxQueuedDeliveries + 10, 5
+		for range count {
+			c.appendToStream(newOrder(t, "counted"))
+		}
+		counted := c.countCalls("billing", "Queued", stream.MaxQueuedDeliveries)
+		for range later {
+			c.appendToStream(newOrder(t, "later"))
+		}
+		c.cancelCalls("billing", counted, count)
+		c.awaitOrders("the later messages are left", func(_ stream.Info, subs []stream.Subscription) bool {
+			return subs[0].Lag == later
+		})
+	})
+}
+
 func TestStreamDeadLetterOutlivesItsMessage(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1, allowStreams)

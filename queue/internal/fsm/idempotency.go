@@ -86,6 +86,12 @@ func (m *Machine) lookupKey(cmd raftcmd.Accept) (result *Result, digests []keyDi
 	return nil, []keyDigest{requestDigest, callerDigest}
 }
 
+// RepeatsRequest reports whether the idempotency key of cmd is stored with the same request hash.
+func (m *Machine) RepeatsRequest(cmd raftcmd.Accept) bool {
+	result, _ := m.lookupKey(cmd)
+	return result != nil && result.IsDuplicate
+}
+
 func keyConflictResult() *Result {
 	return &Result{Code: Conflict, Detail: "the idempotency key was used for another request"}
 }

@@ -119,6 +119,11 @@ func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (c
 		if err != nil {
 			return 0, err
 		}
+		if len(accept.GetFormHash()) > 0 { // useFormHash must see every committed key
+			if err := su.readBarrier(ctx); err != nil {
+				return 0, err
+			}
+		}
 		return su.addAccept(storedName, ops, opIndex), nil
 	case *wire.Op_AcceptFrame:
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
@@ -308,6 +313,9 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithAttributes {
 		accept.Attributes = string(a.GetAttributes())
 	}
+	if len(a.GetFormHash()) == len(accept.RequestHash) {
+		su.useFormHash(&accept, raftcmd.Hash(a.GetFormHash()))
+	}
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
 	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first
 	// attempt itself, and 0 otherwise.
@@ -319,6 +327,16 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 		}
 	}
 	return consumed
+}
+
+// useFormHash replaces the hash of a form upload's bytes with one that leaves out its boundary, unless an older release
+// has stored the key with the former. The leader decides this, so that nodes of both releases apply the same command.
+func (su *submission) useFormHash(accept *raftcmd.Accept, formHash raftcmd.Hash) {
+	su.server.config.Node.View(func(m *fsm.Machine) {
+		if !m.RepeatsRequest(*accept) {
+			accept.RequestHash = formHash
+		}
+	})
 }
 
 // releaseReservations releases the slots of grants that were not proposed, or whose outcome is unknown.

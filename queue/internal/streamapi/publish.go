@@ -61,6 +61,7 @@ func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage
 		Audience:    target.Audience,
 		IsAnonymous: m.GetAnonymous(),
 		Key:         m.GetKey(),
+		FormKey:     m.GetFormKey(),
 		OrderingKey: m.GetOrderingKey(),
 	}
 	if target.Scope.Private || !target.Exists {
@@ -69,14 +70,23 @@ func (b *Batch) buildCommand(ctx context.Context, a *API, m *wire.PublishMessage
 	switch {
 	case caller.GetInNamespace():
 		publication.Audience = &caller.Namespace
-	case target.Audience != nil && len(publication.Key) > 0: // the edge has not hashed this audience
-		key := sha256.Sum256(slices.Concat(publication.Key, []byte(*target.Audience)))
-		publication.Key = key[:]
+	case target.Audience != nil: // the edge has not hashed this audience
+		publication.Key = withAudience(publication.Key, *target.Audience)
+		publication.FormKey = withAudience(publication.FormKey, *target.Audience)
 	}
 	if m.GetParts() > 0 {
 		publication.Upload = raftcmd.Body{Parts: m.GetParts(), Size: m.GetBodySize(), Checksum: m.GetBodySum()}
 	}
 	return a.Streams.PreparePublish(ctx, publication)
+}
+
+// withAudience returns a key that also covers the audience, or nil if key is empty.
+func withAudience(key []byte, audience string) []byte {
+	if len(key) == 0 {
+		return nil
+	}
+	sum := sha256.Sum256(slices.Concat(key, []byte(audience)))
+	return sum[:]
 }
 
 // authorize returns the named stream, or the one that publishing would create, if the caller may publish to it. It

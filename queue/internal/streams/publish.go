@@ -29,6 +29,7 @@ type Publication struct {
 	Audience    *string
 	IsAnonymous bool   // the publisher is external and has no API key
 	Key         []byte // see wire.PublishMessage
+	FormKey     []byte // likewise
 	OrderingKey uint64 // likewise; every queue node must support it
 }
 
@@ -42,6 +43,12 @@ func (s *Service) PreparePublish(ctx context.Context, p Publication) (raftcmd.Co
 	err := s.AwaitSync(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if len(p.FormKey) > 0 {
+		err = s.useFormKey(ctx, &p)
+		if err != nil {
+			return nil, err
+		}
 	}
 	command, err := s.checkPublication(&p)
 	if command != nil && s.endSubscriptionsInTheWay(ctx, command, len(p.Payload)) {
@@ -58,6 +65,20 @@ func (s *Service) PreparePublish(ctx context.Context, p Publication) (raftcmd.Co
 		return nil, err
 	}
 	return stream.EncodeCommand(command, p.Payload)
+}
+
+// useFormKey replaces the key of a form upload with one that leaves out its boundary, unless an older release has
+// stored the former.
+func (s *Service) useFormKey(ctx context.Context, p *Publication) error {
+	if err := s.config.Node.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	s.config.Node.View(func(m *fsm.Machine) {
+		if existing := fsm.StateOf[*stream.State](m).Stream(p.Stream); existing == nil || !existing.HasKey(m, p.Key) {
+			p.Key = p.FormKey
+		}
+	})
+	return nil
 }
 
 // AwaitSync waits until the leader has applied the declarations of the function table, but not beyond maxSyncWait.

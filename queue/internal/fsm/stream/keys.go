@@ -17,6 +17,12 @@ func (s *Stream) scopedKey(request *wire.StreamAppend) string {
 	return string(s.generation[:]) + string(request.GetKey())
 }
 
+// HasKey reports whether a message was published to the stream with this idempotency key.
+func (s *Stream) HasKey(keys KeyFinder, key []byte) bool {
+	_, ok := keys.FindKey(s.scopedKey(&wire.StreamAppend{Key: key}))
+	return ok
+}
+
 // findDuplicate returns the result of an append that an edge or a publisher has repeated.
 func (s *Stream) findDuplicate(keys KeyFinder, request *wire.StreamAppend) (result fsm.Result, ok bool) {
 	number, ok := s.messages.recent[fingerprintOf(request.GetId())]
