@@ -327,11 +327,11 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, records harness.Re
 		})
 		t.Run("B15 a status that is not retried ends the call", func(t *testing.T) {
 			t.Parallel()
-			status, header, body, err := c.Send(0, "POST", "/async-function/fibonacci/x?status=404&key=b15", nil, nil)
+			status, header, body, err := c.Send(0, "POST", "/async-function/fibonacci/x?status=400&key=b15", nil, nil)
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
-			checkAttempts(t, waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"), 1, 404)
+			checkAttempts(t, waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"), 1, 400)
 		})
 		t.Run("long poll returns when the call ends", func(t *testing.T) {
 			t.Parallel()

@@ -29,6 +29,18 @@ func testStreamIdempotency(s streamClient) {
 	s.on(plainEdge, key).publish("/publish-stream/keyed/a 1")
 	s.expect(http.StatusOK, "GET /data/streams/keyed/metadata", `"RetainedMessageCount":7,`)
 
+	for _, content := range []string{"tea", large} {
+		publishForm := func(boundary string) (isDuplicate bool) {
+			publisher := s.on(operatorEdge, key, "Content-Type: multipart/form-data; boundary="+boundary)
+			body := "--" + boundary + "\r\n\r\n" + content + "\r\n--" + boundary + "--\r\n"
+			got := publisher.expect(http.StatusAccepted, "POST /publish-stream/keyed-too/form "+body)
+			return got.Header.Get("SlimFaas-Duplicate") == "true"
+		}
+		if first, second := publishForm("first"), publishForm("second"); first || !second {
+			s.t.Errorf("two forms of %d bytes are duplicates: %t and %t, want false and true", len(content), first, second)
+		}
+	}
+
 	for name, value := range map[string]string{
 		"SlimFaas-Delay": "1h", "SlimFaas-Max-Age": "soon", "SlimFaas-Keep-Result": "1m", "Idempotency-Key": large[:201],
 	} {

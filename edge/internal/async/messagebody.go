@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash"
 	"hash/crc32"
 
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,7 +15,7 @@ import (
 // that refers to them. The parts are dropped if publish reports that the message was refused. An error means that
 // publish was not called. It is ErrQueueFull, a *EnqueueError, or a read error. bodyHash, if not nil, gets the body.
 func (u *Uploader) UploadMessageBody(
-	ctx context.Context, body Body, kind wire.CallerKind, bodyHash hash.Hash,
+	ctx context.Context, body Body, kind wire.CallerKind, bodyHash *storedrequest.BodyHash,
 	publish func(*wire.PublishMessage) (isRefused bool),
 ) error {
 	id := callid.New()
@@ -28,7 +28,9 @@ func (u *Uploader) UploadMessageBody(
 		}
 	}
 	up := &upload{Uploader: u, id: id, session: session, callerKind: kind, checksum: crc32.New(crc32cTable)}
-	up.bodyHash = bodyHash
+	if bodyHash != nil {
+		up.bodyHash = bodyHash
+	}
 	err = up.sendParts(ctx, body)
 	if err != nil ||
 		publish(&wire.PublishMessage{Id: id[:], Parts: up.partCount, BodySize: up.bytesRead, BodySum: up.checksum.Sum32()}) {

@@ -105,6 +105,9 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	options.Caller = info.CallerID(r)
 	options.Workload = info.Function.Record().GetWorkload()
 	options.Attributes = storedrequest.EncodeAttributes(info.Function.Spec(), info.Subpath)
+	if options.IdempotencyKey != "" && options.ResultTTL > 0 {
+		options.Attributes = storedrequest.WithCredentials(options.Attributes, info.CredentialsHash(r))
+	}
 	if !a.checkDelayAllowed(w, r, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
@@ -153,23 +156,45 @@ func newStoredCall(r *http.Request, info *httpapi.RequestInfo, body []byte) *wir
 func (a Routes) writeAccepted(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call storedrequest.Receipt,
 ) {
+	if call.IsDuplicate && !a.confirmDuplicate(w, r, info, call.ID) {
+		return
+	}
 	w.Header()[storedrequest.HeaderCallID] = []string{call.ID}
 	w.Header().Set("Cache-Control", "no-store") // a cache in front would acknowledge later calls without storing them
 	httpapi.ConfirmOrderingKey(w, r)
-	if call.IsDuplicate {
-		httpapi.MarkDuplicate(w)
-		w.Header()[httpapi.HeaderCallState] = []string{a.readState(r.Context(), call.ID)}
-	}
 	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
 }
 
-// readState returns the state of a call, or "Unknown" if its status has expired or cannot be read.
-func (a Routes) readState(ctx context.Context, callID string) string {
-	ctx, cancel := context.WithTimeout(ctx, httpapi.QueueTimeout)
+// confirmDuplicate sets the headers of the response to a repeated call. The first call's ID opens its result, so if
+// that is kept for other credentials, confirmDuplicate refuses the request and returns false.
+func (a Routes) confirmDuplicate(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, firstID string,
+) bool {
+	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
-	id, _ := callid.Parse(callID)                                     // it comes from the queue
-	found, _ := a.Queue.GetCall(ctx, &wire.GetCallRequest{Id: id[:]}) // the call is accepted even if this fails
-	return cmp.Or(callview.States[found.GetCall().GetState()], "Unknown")
+	id, _ := callid.Parse(firstID) // it comes from the queue
+	found, err := a.Queue.GetCall(ctx, &wire.GetCallRequest{Id: id[:]})
+	if err != nil {
+		a.warnings.Warn(a.Log, "reading the first call of an idempotency key failed", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"This call was already accepted, but the queue did not respond when its state was read. Retry with the "+
+				"same Idempotency-Key to get its ID."))
+		return false
+	}
+	if storedrequest.BelongsToOtherCredentials(found.GetCall(), info.CredentialsHash(r)) {
+		problem.Write(w, problem.Problem{
+			Type:   "urn:slimfaas:accepted-for-other-credentials",
+			Title:  "Accepted for other credentials",
+			Status: http.StatusUnprocessableEntity,
+			Detail: "A call with this request and Idempotency-Key was already accepted. Do not send it again under a " +
+				"new key, or it will run twice. It keeps its result, so only a repeat with the same API key, " +
+				"Authorization or Cookie header gets its ID.",
+		})
+		return false
+	}
+	httpapi.MarkDuplicate(w)
+	w.Header()[httpapi.HeaderCallState] = []string{cmp.Or(callview.States[found.GetCall().GetState()], "Unknown")}
+	return true
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.

@@ -3,7 +3,6 @@ package streamapi
 import (
 	"crypto/sha256"
 	"fmt"
-	"hash"
 	"net/http"
 	"strings"
 
@@ -25,19 +24,26 @@ func parseIdempotencyKey(header http.Header) (string, error) {
 	return options.IdempotencyKey, nil
 }
 
-// hashKey returns wire.PublishMessage.Key. It covers who the publisher is, so that nobody can suppress a message by
+// setKeys sets the Key and FormKey of m. They cover who the publisher is, so that nobody can suppress a message by
 // publishing it first to other subscribers or with fewer permissions. bodyHash is nil if the body is in stored.
-func hashKey(
-	key string, info *httpapi.RequestInfo, m *wire.PublishMessage, stored *wire.StoredRequest, bodyHash hash.Hash,
-) []byte {
-	fingerprint := storedrequest.Fingerprint(stored)
-	if bodyHash != nil {
-		fingerprint = storedrequest.FingerprintStreamed(stored, m.GetBodySize(), [sha256.Size]byte(bodyHash.Sum(nil)))
+func setKeys(
+	m *wire.PublishMessage, key string, info *httpapi.RequestInfo, stored *wire.StoredRequest,
+	bodyHash *storedrequest.BodyHash,
+) {
+	hashKey := func(fingerprint []byte) []byte {
+		caller := m.GetCaller()
+		sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, info.Caller.KeyHolder,
+			caller.GetNamespace(), caller.GetInNamespace(), stored.GetPublisher().GetExternal()))
+		return sum[:]
 	}
-	caller := m.GetCaller()
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %x %t %t", key, fingerprint, info.Caller.KeyHolder,
-		caller.GetNamespace(), caller.GetInNamespace(), stored.GetPublisher().GetExternal()))
-	return sum[:]
+	exact, form := storedrequest.Fingerprint(stored), storedrequest.FormFingerprint(stored)
+	if bodyHash != nil {
+		exact, form = bodyHash.Fingerprints(stored)
+	}
+	m.Key = hashKey(exact[:])
+	if form != nil {
+		m.FormKey = hashKey(form)
+	}
 }
 
 // reportKey tells the publisher of a stored message what became of its Idempotency-Key. outcome comes from the queue.

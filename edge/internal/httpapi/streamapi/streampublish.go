@@ -2,9 +2,7 @@ package streamapi
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"hash"
 	"net/http"
 	"strings"
 
@@ -158,9 +156,9 @@ func (s *Routes) publishLargeBody(
 	if caller == nil || !s.checkPublish(w, r, info, &wire.StreamRequest{Stream: info.Name, Caller: caller}) {
 		return
 	}
-	var bodyHash hash.Hash
+	var bodyHash *storedrequest.BodyHash
 	if r.Header[storedrequest.HeaderIdempotencyKey] != nil {
-		bodyHash = sha256.New()
+		bodyHash = storedrequest.NewBodyHash(r.Header.Get("Content-Type"))
 	}
 	publish := func(m *wire.PublishMessage) (isRefused bool) {
 		w.Header()["Connection"] = connection
@@ -183,10 +181,10 @@ func (s *Routes) publishLargeBody(
 }
 
 // publish completes m from the request, sends it to the queue and responds. It reports whether the message is certain
-// not to be stored. bodyHash is the SHA-256 of a body that was uploaded with an idempotency key.
+// not to be stored. bodyHash is the hash of a body that was uploaded with an idempotency key.
 func (s *Routes) publish(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, m *wire.PublishMessage, body []byte,
-	bodyHash hash.Hash,
+	bodyHash *storedrequest.BodyHash,
 ) (isRefused bool) {
 	orderingKey, ok := s.api.ReadOrderingKey(w, r, info)
 	if !ok {
@@ -209,7 +207,7 @@ func (s *Routes) publish(
 	m.Anonymous = info.Caller.Kind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	key, keyErr := parseIdempotencyKey(r.Header)
 	if key != "" {
-		m.Key = hashKey(key, info, m, stored, bodyHash)
+		setKeys(m, key, info, stored, bodyHash)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), async.AcceptTimeout)
 	defer cancel()

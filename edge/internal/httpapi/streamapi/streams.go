@@ -4,7 +4,6 @@ package streamapi
 import (
 	"context"
 	"errors"
-	"hash"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -35,7 +34,7 @@ type Queue interface {
 type Uploader interface {
 	// UploadMessageBody stores a body in parts, and then calls publish.
 	UploadMessageBody(
-		ctx context.Context, body async.Body, kind wire.CallerKind, bodyHash hash.Hash,
+		ctx context.Context, body async.Body, kind wire.CallerKind, bodyHash *storedrequest.BodyHash,
 		publish func(*wire.PublishMessage) (isRefused bool),
 	) error
 }
