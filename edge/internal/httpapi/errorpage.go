@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"html"
@@ -35,7 +36,7 @@ func (w *responseWriter) useGRPC() {
 
 // RenderProblem implements problem.Renderer.
 func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
-	directions := w.directionsFor(p)
+	directions := cmp.Or(w.info.fullNameAdvice(p), w.directionsFor(p))
 	p.Advice = strings.TrimSpace(p.Advice + " " + directions)
 	if w.isGRPC {
 		return problem.Render(w.ResponseWriter, p)

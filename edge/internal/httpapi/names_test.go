@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// newEnvironmentsFixture returns an API whose sync calls and callbacks respond with the function's name.
+// newEnvironmentsFixture returns an API whose sync calls respond with the function's name.
 func newEnvironmentsFixture(t testing.TB, rules *wire.NamespaceRules) *apitest.Fixture {
 	t.Helper()
 	fx := apitest.NewFixture(t)
@@ -43,7 +43,6 @@ func newEnvironmentsFixture(t testing.TB, rules *wire.NamespaceRules) *apitest.F
 		w.Header().Set("Prefix", info.ForwardedPrefix())
 	}
 	fx.API.Handle(route.Function, writeName)
-	fx.API.Handle(route.AsyncCallback, writeName)
 	return fx
 }
 
@@ -100,11 +99,19 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		{&wire.NamespaceRules{AreJoined: true}, apitest.PreviewReplica, "api", "api.own"},
 	} {
 		fx := newEnvironmentsFixture(t, c.rules)
-		for _, target := range []string{"/function/%s/", "/async-function-callback/%s/1/success"} {
-			target = fmt.Sprintf(target, c.name)
-			if got := outcomeOf(fx, c.peer, target); got != c.want {
-				t.Errorf("%v: %s from %s = %s, want %s", c.rules, target, c.peer, got, c.want)
-			}
+		if got := outcomeOf(fx, c.peer, "/function/"+c.name+"/"); got != c.want {
+			t.Errorf("%v: %s from %s = %s, want %s", c.rules, c.name, c.peer, got, c.want)
+		}
+	}
+}
+
+func TestNotFoundSaysHowToWriteAFullName(t *testing.T) {
+	t.Parallel()
+	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
+	for name, want := range map[string]bool{"draft": true, "db": true, "mistyped": true, "draft.prod": false} {
+		w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, http.MethodGet, "/function/"+name+"/")
+		if got := strings.Contains(w.Body.String(), name+".NAMESPACE"); w.Code != http.StatusNotFound || got != want {
+			t.Errorf("%s gets %d %s, want 404, with a full name: %t", name, w.Code, w.Body, want)
 		}
 	}
 }

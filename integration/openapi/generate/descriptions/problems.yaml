@@ -238,6 +238,12 @@ problems:
     statuses: [503]
     meaning: A component that the request needs did not respond, such as the queue's leader or the leading scaler.
     action: Retry after `Retry-After`. If it persists, run `slimfaas cluster` to find the missing component.
+  unknown-caller:
+    statuses: [503]
+    meaning: >-
+      The request has a short name, and may come from a [new pod](../guides/kubernetes-applications.md#new-pods) whose
+      address Kubernetes has not reported yet. Nothing was done, because the name could reach the wrong environment.
+    action: Retry, or write the full name, such as `api.production` or `paid@production`.
   unreachable:
     statuses: [503]
     meaning: The function has replicas, but the edge could not connect to any. The request was not delivered.
