@@ -105,7 +105,8 @@ sections:
     summary: Complete a call later
     text: >-
       For long work, a function responds to an attempt with 202 and reports the outcome here. If no report arrives
-      within `HttpTimeout`, SlimFaas retries the call. Repeating a report of success is harmless.
+      within `HttpTimeout`, SlimFaas retries the call. Repeating a report of success is harmless. The call's ID is the
+      only permission needed, so keep it secret.
     responses:
       200: {text: "The report was recorded, or ignored because the call is unknown or has finished.", headers: [Warning]}
     problems: [bad-request, unavailable]
