@@ -31,6 +31,27 @@ const (
 	RestartOnFailure RestartPolicy = "OnFailure"
 )
 
+// Entrypoint says what is known of the program that gets a run's arguments.
+type Entrypoint string
+
+// Values of Entrypoint.
+const (
+	EntrypointOwn       Entrypoint = ""          // the job names it, whichever image runs
+	EntrypointInspected Entrypoint = "Inspected" // the image names it, and the platform has looked into the job's own
+	EntrypointUnknown   Entrypoint = "Unknown"   // the image may name none, so that the first argument is the program
+)
+
+// Source says where a job is defined, and so where its owner can change it.
+type Source string
+
+// Values of Source.
+const (
+	SourceCronJob           Source = "CronJob"
+	SourceContainer         Source = "Container"
+	SourceKubernetesSetting Source = "KubernetesSetting" // see SettingName
+	SourceDockerSetting     Source = "DockerSetting"
+)
+
 // Variable is one environment variable of a run: a value, or a reference that Kubernetes resolves.
 type Variable struct {
 	Name             string            `json:"Name"`
@@ -104,6 +125,9 @@ type Configuration struct {
 	// ArgsChooseProgram is set by the platform if a request's Args would replace the job's program, or say what a
 	// wrapper such as docker-entrypoint.sh runs.
 	ArgsChooseProgram bool `json:"ArgsChooseProgram,omitempty"`
+	// Entrypoint and Source are set by the platforms that run images.
+	Entrypoint Entrypoint `json:"Entrypoint,omitempty"`
+	Source     Source     `json:"Source,omitempty"`
 }
 
 // WithoutEnvValues returns a copy of c without the values of its environment variables, which may be secret, for

@@ -47,7 +47,7 @@ type Caller int
 
 // Kinds of Caller.
 const (
-	// AnonymousCaller may choose a whitelisted image, and pass arguments unless they would choose the program.
+	// AnonymousCaller may choose a whitelisted image, and pass arguments unless they could choose the program.
 	AnonymousCaller Caller = iota
 	// KeyHolder is an external caller with an API key, who may also override literal variables that the configuration
 	// defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could inject code.
@@ -92,10 +92,8 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 		RestartPolicy:           c.RestartPolicy,
 		DependsOn:               c.DependsOn,
 	}
-	if len(run.Args) > 0 && c.ArgsChooseProgram && caller.IsExternal() {
-		return Run{}, invalidField("Args", strings.Join(run.Args, " "), "none from an external caller, because they "+
-			"would choose the program that this job runs (its owner can put the program into command on Kubernetes, "+
-			"or into entrypoint on Docker, without a command if the image has that entrypoint too)")
+	if err := c.checkProgramChoice(request, caller); err != nil {
+		return Run{}, err
 	}
 	for i, arg := range run.Args {
 		if strings.ContainsRune(arg, 0) {
@@ -149,6 +147,46 @@ func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 	}
 	run.Environments = request.Environments
 	return run, c.checkEnvironment(request.Environments, caller)
+}
+
+// checkProgramChoice refuses an external caller's arguments if they would choose the program, and an anonymous caller's
+// also if they could.
+func (c Configuration) checkProgramChoice(request Request, caller Caller) error {
+	if len(request.Args) == 0 || !caller.IsExternal() {
+		return nil
+	}
+	args := strings.Join(request.Args, " ")
+	if c.ArgsChooseProgram {
+		return invalidField("Args", args, "none from an external caller, because they would choose the program that "+
+			"this job runs; its owner can %s", c.Source.programRemedy())
+	}
+	if caller == KeyHolder {
+		return nil
+	}
+	const expected = "none from a caller without an API key, because they could choose the program that this job runs; "
+	if c.Entrypoint == EntrypointUnknown {
+		return invalidField("Args", args, expected+"send a key, or its owner can %s", c.Source.programRemedy())
+	}
+	if c.Entrypoint == EntrypointInspected && request.Image != "" && request.Image != c.Image {
+		return invalidField("Args", args, expected+"send a key, or leave out Image")
+	}
+	return nil
+}
+
+// programRemedy says how the owner of a job names its program.
+func (s Source) programRemedy() string {
+	switch s {
+	case SourceCronJob:
+		return "put the program into command of the CronJob's first container"
+	case SourceContainer:
+		return "put the program into entrypoint of its container, without a command if the image has that entrypoint too"
+	case SourceKubernetesSetting:
+		return "move the job from " + SettingName + " to a CronJob that has the program in command"
+	case SourceDockerSetting:
+		return "pull or build its image with the program as ENTRYPOINT and no CMD, or move the job from " + SettingName +
+			" to a container that has the program in entrypoint"
+	}
+	return "put the program into command on Kubernetes, or into entrypoint on Docker"
 }
 
 // ApplyToRun returns run with the configured image, resources and environment variables added.

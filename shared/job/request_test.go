@@ -2,6 +2,7 @@ package job
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -32,6 +33,38 @@ func TestCallerChoosesArgumentsButNotProgram(t *testing.T) {
 		}
 		if got != c.wantRefusedField || (got == "" && err != nil) {
 			t.Errorf("%s: NewRun() refuses the field %q (%v), want %q", name, got, err, c.wantRefusedField)
+		}
+	}
+}
+
+func TestAnonymousArgumentsNeedAKnownProgram(t *testing.T) {
+	for name, c := range map[string]struct {
+		entrypoint Entrypoint
+		source     Source
+		image      string
+		wantRemedy string // empty if the arguments are accepted
+	}{
+		"CronJob without a command":      {EntrypointUnknown, SourceCronJob, "", "command of the CronJob"},
+		"setting on Kubernetes":          {EntrypointUnknown, SourceKubernetesSetting, "", "from " + SettingName + " to a CronJob"},
+		"setting on Docker":              {EntrypointUnknown, SourceDockerSetting, "", "ENTRYPOINT and no CMD"},
+		"inspected image":                {EntrypointInspected, SourceContainer, "report:1", ""},
+		"another image's entrypoint":     {EntrypointInspected, SourceContainer, "report:2", "leave out Image"},
+		"own program with another image": {EntrypointOwn, SourceCronJob, "report:2", ""},
+	} {
+		configuration := mustParseConfiguration(t, `{"Visibility":"Public","Image":"report:1","ImagesWhitelist":["report:*"]}`)
+		configuration.Entrypoint, configuration.Source = c.entrypoint, c.source
+		request := Request{Args: []string{"printenv"}, Image: c.image}
+		_, err := configuration.NewRun(request, AnonymousCaller)
+		if (err == nil) != (c.wantRemedy == "") || (err != nil && !strings.Contains(err.Error(), c.wantRemedy)) {
+			t.Errorf("%s: error for an anonymous caller = %v, want the remedy %q", name, err, c.wantRemedy)
+		}
+		for _, caller := range []Caller{KeyHolder, InternalCaller, ConfigurationOwner} {
+			if _, err := configuration.NewRun(request, caller); err != nil {
+				t.Errorf("%s: error for the caller %d = %v, want none", name, caller, err)
+			}
+		}
+		if _, err := configuration.NewRun(Request{Image: c.image}, AnonymousCaller); err != nil {
+			t.Errorf("%s: error without arguments = %v, want none", name, err)
 		}
 	}
 }

@@ -61,6 +61,19 @@ func startJob(t *testing.T, job, body string) (id string) {
 	return id
 }
 
+// awaitRefusedArgs waits until an anonymous caller's Args get 400 with a remedy.
+func awaitRefusedArgs(t *testing.T, job, remedy string) {
+	t.Helper()
+	eventually(t, 60*time.Second, "the arguments for "+job+" are refused", func() error {
+		status, resp, _, err := sendRequest(http.MethodPost, "/job/"+job,
+			http.Header{"Content-Type": {"application/json"}}, `{"Args":["10"]}`)
+		if err != nil || status != http.StatusBadRequest || !strings.Contains(resp, remedy) {
+			return fmt.Errorf("response = %d %s, %w, want 400 with %q", status, resp, err, remedy)
+		}
+		return nil
+	})
+}
+
 // waitForJobState polls the edge at edgeURL until the run is in one of the given states.
 func waitForJobState(t *testing.T, edgeURL, job, id string, states ...string) (run jobRun) {
 	t.Helper()
@@ -283,8 +296,8 @@ func TestJobsGuideCommands(t *testing.T) {
 	kubectl(t, "delete", "cronjob", "-n", namespace, "greet")
 }
 
-// TestJobsFromDotNetDemo runs the unmodified CronJob from the demo of SlimFaas for .NET, and checks that the
-// functions it depends on are woken.
+// TestJobsFromDotNetDemo runs the CronJob from the demo of SlimFaas for .NET, with the command that the migration guide
+// adds, and checks that the functions it depends on are woken.
 func TestJobsFromDotNetDemo(t *testing.T) {
 	skipIfShort(t)
 	requireCluster(t)
@@ -296,6 +309,9 @@ func TestJobsFromDotNetDemo(t *testing.T) {
 	for _, file := range []string{"deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml"} {
 		kubectl(t, "apply", "-f", filepath.Join(demoDir, file))
 	}
+	awaitRefusedArgs(t, "fibonacci5", "command of the CronJob")
+	kubectl(t, "patch", "cronjob", "-n", namespace, "fibonacci5", "--type=json", "-p",
+		`[{"op": "add", "path": "/spec/jobTemplate/spec/template/spec/containers/0/command", "value": ["/fibonacci-batch"]}]`)
 	id := startJob(t, "fibonacci5", `{"Args":["39"]}`)
 	run := waitForJobState(t, forwardOperatorPort(t), "fibonacci5", id, "Succeeded")
 	if run.Output != "fibonacci 39 is 63245986\n" {

@@ -160,7 +160,11 @@ func checkMigrated(t *testing.T, p *docPage, ingress entrance) {
 		}
 	}
 	p.waitForOutput(t, "slimfaas -n slimfaas-demo jobs", "0 0 29 2 *")
+	awaitRefusedArgs(t, "fibonacci", "to a CronJob")
+	// The test registry serves the demo function under the image's name.
+	applyManifest(t, strings.Replace(p.findBlock(t, "kind: CronJob"), "[dotnet, FibonacciBatch.dll]", "[/fibonacci-batch]", 1))
 	waitForJobState(t, publicURL(), "fibonacci", startJob(t, "fibonacci", `{"Args":["10"]}`), "Succeeded")
+	kubectl(t, "delete", "cronjob", "-n", namespace, "fibonacci")
 	if err := getExpecting200("/function/asleep/hello/x"); err != nil {
 		t.Error(err)
 	}

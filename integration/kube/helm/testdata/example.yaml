@@ -68,7 +68,7 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          containers: [{name: job, image: "slimfaas/demo-function:dev"}]
+          containers: [{name: job, image: "slimfaas/demo-function:dev", command: [/demo-function]}]
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -84,4 +84,4 @@ spec:
       template:
         spec:
           restartPolicy: Never
-          containers: [{name: job, image: "slimfaas/demo-function:dev"}]
+          containers: [{name: job, image: "slimfaas/demo-function:dev", command: [/demo-function]}]

@@ -317,7 +317,11 @@ func (r *Manager) syncAll(ctx context.Context) error {
 func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
 	templates := map[string]*Template{}
 	for name, configuration := range r.configuredJobs {
-		templates[name] = &Template{Name: name, Configuration: configuration}
+		image, err := r.engine.InspectImageOr(ctx, configuration.Image, "")
+		if err != nil {
+			r.log.Warn("cannot inspect the image of a job", "job", name, "err", err)
+		}
+		templates[name] = templateFromSetting(name, configuration, image)
 	}
 	var found []*Template
 	jobs := map[string]wire.LocalJob{} // to publish, by name

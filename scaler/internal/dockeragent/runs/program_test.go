@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/image"
+
+	"github.com/slimfaas/slimfaas/shared/job"
 )
 
 func TestArgsChooseProgramUnlessEntrypointFixesIt(t *testing.T) {
@@ -30,6 +32,29 @@ func TestArgsChooseProgramUnlessEntrypointFixesIt(t *testing.T) {
 		template := must[*Template](t)(TemplateFromContainer(source, sourceImage))
 		if got := template.Configuration.ArgsChooseProgram; got != c.want {
 			t.Errorf("%s: ArgsChooseProgram = %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestJobOfTheSettingTakesAnonymousArgsOnlyBehindAnEntrypoint(t *testing.T) {
+	configuration, _ := job.Configuration{Image: "report:1", Visibility: job.Public}.Complete()
+	for inspection, wantAccepted := range map[string]bool{
+		`null`:                          false,
+		`{"Config": {"Cmd": ["node"]}}`: false,
+		`{"Config": {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["node"]}}`: false,
+		`{"Config": {"Entrypoint": ["report"]}}`:                                true,
+	} {
+		var localImage *image.InspectResponse
+		if err := json.Unmarshal([]byte(inspection), &localImage); err != nil {
+			t.Fatal(err)
+		}
+		c := templateFromSetting("report", configuration, localImage).Configuration
+		request := job.Request{Args: []string{"printenv"}}
+		if _, err := c.NewRun(request, job.AnonymousCaller); (err == nil) != wantAccepted {
+			t.Errorf("image %s: error for an anonymous caller = %v, want none: %t", inspection, err, wantAccepted)
+		}
+		if _, err := c.NewRun(request, job.KeyHolder); err != nil {
+			t.Errorf("image %s: error for a key holder = %v, want none", inspection, err)
 		}
 	}
 }

@@ -48,8 +48,15 @@ func TemplateFromContainer(c *container.InspectResponse, sourceImage *image.Insp
 		SourceContainer: c,
 		sourceImage:     sourceImage,
 	}
-	base := job.Configuration{Image: c.Config.Image, Resources: resourceLimits(c.HostConfig)}
-	base.ArgsChooseProgram = argsChooseProgram(c.Config, sourceImage)
+	base := job.Configuration{
+		Image:             c.Config.Image,
+		Resources:         resourceLimits(c.HostConfig),
+		ArgsChooseProgram: argsChooseProgram(c.Config, sourceImage),
+		Source:            job.SourceContainer,
+	}
+	if !hasOwnEntrypoint(c.Config, sourceImage) {
+		base.Entrypoint = job.EntrypointInspected
+	}
 	if policy := c.HostConfig.RestartPolicy; policy.IsOnFailure() && policy.MaximumRetryCount > 0 {
 		base.BackoffLimit = &policy.MaximumRetryCount
 	}
@@ -72,6 +79,19 @@ func TemplateFromContainer(c *container.InspectResponse, sourceImage *image.Insp
 	return t, nil
 }
 
+// templateFromSetting defines a job of the setting. localImage is nil if the engine does not have its image.
+func templateFromSetting(name string, c job.Configuration, localImage *image.InspectResponse) *Template {
+	c.Source = job.SourceDockerSetting
+	c.Entrypoint = job.EntrypointUnknown
+	if localImage != nil && localImage.Config != nil {
+		inherited := &container.Config{Entrypoint: localImage.Config.Entrypoint, Cmd: localImage.Config.Cmd}
+		if !argsChooseProgram(inherited, localImage) {
+			c.Entrypoint = job.EntrypointInspected
+		}
+	}
+	return &Template{Name: name, Configuration: c}
+}
+
 // argsChooseProgram reports whether arguments, which replace a container's Cmd, would decide which program it runs. An
 // image's entrypoint in front of a Cmd is often a wrapper that runs its arguments, as those of node and postgres are.
 // sourceImage may be nil.
@@ -79,9 +99,12 @@ func argsChooseProgram(c *container.Config, sourceImage *image.InspectResponse) 
 	if strings.Join(c.Entrypoint, "") == "" { // `--entrypoint ""` leaves one empty word
 		return true
 	}
-	isImageKnown := sourceImage != nil && sourceImage.Config != nil
-	hasOwnEntrypoint := isImageKnown && !slices.Equal(c.Entrypoint, sourceImage.Config.Entrypoint)
-	return len(c.Cmd) > 0 && !hasOwnEntrypoint
+	return len(c.Cmd) > 0 && !hasOwnEntrypoint(c, sourceImage)
+}
+
+// hasOwnEntrypoint reports whether a container's entrypoint is known not to be its image's. sourceImage may be nil.
+func hasOwnEntrypoint(c *container.Config, sourceImage *image.InspectResponse) bool {
+	return sourceImage != nil && sourceImage.Config != nil && !slices.Equal(c.Entrypoint, sourceImage.Config.Entrypoint)
 }
 
 // mayBeInherited reports whether the container may have a NAME=value entry from its image. If the image was replaced,

@@ -52,6 +52,8 @@ func (s *session) lookupJob(name string) (jobDefinition, bool) {
 	isConfigured = isConfigured && definition.Namespace == s.defaultJobNamespace()
 	switch {
 	case isConfigured && (cronJob == nil || shortName == job.DefaultConfigurationName):
+		configuration.Source = job.SourceKubernetesSetting
+		configuration.Entrypoint = job.EntrypointUnknown
 		definition.Configuration = configuration
 		if template, err := templateFromConfiguration(shortName, configuration); err != nil {
 			definition.ConfigWarnings = []string{err.Error()}

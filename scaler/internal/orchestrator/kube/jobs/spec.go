@@ -47,6 +47,7 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 		BackoffLimit:            intPointer(template.BackoffLimit),
 		TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
 		RestartPolicy:           job.RestartPolicy(template.Template.Spec.RestartPolicy),
+		Source:                  job.SourceCronJob,
 	}
 	// A deadline outside the supported range stays in the template, so it still applies to runs.
 	if deadline := template.ActiveDeadlineSeconds; deadline != nil && *deadline > 0 &&
@@ -56,7 +57,10 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
 		mainContainer := &template.Template.Spec.Containers[0]
 		base.Image, base.Resources = mainContainer.Image, resourcesFromKube(mainContainer.Resources)
-		base.ArgsChooseProgram = len(mainContainer.Args) > 0 && len(mainContainer.Command) == 0
+		if len(mainContainer.Command) == 0 {
+			base.Entrypoint = job.EntrypointUnknown
+			base.ArgsChooseProgram = len(mainContainer.Args) > 0
+		}
 		for i := range mainContainer.Env {
 			base.Environments = append(base.Environments, variableFromKube(&mainContainer.Env[i]))
 		}
