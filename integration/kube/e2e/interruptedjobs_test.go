@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -61,4 +62,96 @@ func TestDeletedAndCancelledRuns(t *testing.T) {
 		t.Errorf("the run with one retry is %+v, want two attempts", run)
 	}
 	kubectl(t, "delete", "cronjob", "-n", namespace, "billing")
+}
+
+// TestEvictedRuns uses jobs that need 3 s after SIGTERM to save their work, and then exit with 0.
+func TestEvictedRuns(t *testing.T) {
+	skipIfShort(t)
+	requireCluster(t)
+	ensureInstalled(t)
+	manifest := func(name string) string {
+		return strings.Replace(jobManifest(name, 3, "[work, 3s]"),
+			"terminationGracePeriodSeconds: 1", "terminationGracePeriodSeconds: 30", 1)
+	}
+	applyManifest(t, manifest("export")+
+		strings.Replace(manifest("lenient"), "backoffLimit: 1", "backoffLimit: 1\n      podReplacementPolicy: Failed", 1))
+	defer kubectl(t, "delete", "cronjob", "-n", namespace, "export", "lenient")
+	operatorURL := forwardOperatorPort(t)
+	podsOf := func(id string) []string {
+		return strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "slimfaas.io/run="+id,
+			"--field-selector", "status.phase!=Succeeded", "-o", "jsonpath={.items[*].metadata.name}"))
+	}
+	start := func(job, backoffLimit string) (id string) {
+		id = startJob(t, job, `{"BackoffLimit":`+backoffLimit+`}`)
+		waitForJobState(t, operatorURL, job, id, "Running")
+		return id
+	}
+	evict := func(id string) {
+		pod := podsOf(id)[0]
+		eviction := `{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "` + pod + `"}}`
+		path := "/api/v1/namespaces/" + namespace + "/pods/" + pod + "/eviction"
+		if out, err := tryKubectl(t.Context(), eviction, "create", "--raw", path, "-f", "-"); err != nil {
+			t.Fatalf("evicting %s: %v: %s", pod, err, out)
+		}
+	}
+	awaitAttempt := func(id string, want int) {
+		eventually(t, time.Minute, fmt.Sprintf("the run has attempt %d", want), func() error {
+			if pods := podsOf(id); len(pods) > 1 {
+				t.Fatalf("pods that have not exited = %v, want at most one", pods)
+			}
+			var run jobRun
+			_, resp, _, err := sendRequest(http.MethodGet, "/job/export/"+id, nil, "")
+			if err != nil || json.Unmarshal([]byte(resp), &run) != nil || run.State != "Running" || run.Attempts != want {
+				return fmt.Errorf("it is %s %w", resp, err)
+			}
+			return nil
+		})
+	}
+	checkEnd := func(job, id, want string, wantAttempts int) {
+		t.Helper()
+		run := waitForJobState(t, operatorURL, job, id, "Succeeded", "Failed", "Cancelled")
+		if run.State != want || run.Attempts != wantAttempts {
+			t.Errorf("run of %s = %+v, want %s after %d attempts", job, run, want, wantAttempts)
+		}
+	}
+
+	once, cancelled, retried, lenient := start("export", "0"), start("export", "1"), start("export", "2"), start("lenient", "1")
+	evict(once)
+	evict(lenient)
+	evict(cancelled)
+	if status, resp, _, err := sendRequest(http.MethodPost, "/job/export/"+cancelled+"/cancel", nil, ""); status != http.StatusOK {
+		t.Errorf("response to the cancellation = %d %s, %v, want 200", status, resp, err)
+	}
+	evict(retried)
+	awaitAttempt(retried, 2)
+	checkEnd("export", once, "Failed", 1)
+	checkEnd("export", cancelled, "Cancelled", 1)
+	checkEnd("lenient", lenient, "Succeeded", 1)
+
+	kubectl(t, "delete", "job", "-n", namespace, "-l", "slimfaas.io/run="+retried)
+	awaitAttempt(retried, 3)
+
+	// While no scaler watches, one pod is evicted, and another is deleted after it has finished.
+	finished := startJob(t, "export", `{"Args":["sleep","20s"]}`)
+	waitForJobState(t, operatorURL, "export", finished, "Running")
+	scalers, _ := replicaCounts(t, "deployment", "slimfaas-scaler")
+	scaleScalers := func(count int) {
+		kubectl(t, "scale", "-n", namespace, "deployment/slimfaas-scaler", fmt.Sprint("--replicas=", count))
+	}
+	scaleScalers(0)
+	defer waitForRollout(t, "deployment/slimfaas-scaler")
+	defer scaleScalers(scalers)
+	eventually(t, time.Minute, "no scaler is left", func() error {
+		if pods := kubectl(t, "get", "pods", "-n", namespace, "-o", "name"); strings.Contains(pods, "slimfaas-scaler") {
+			return fmt.Errorf("the pods are %s", pods)
+		}
+		return nil
+	})
+	evict(retried)
+	both := "slimfaas.io/run in (" + retried + "," + finished + ")"
+	kubectl(t, "wait", "job", "-n", namespace, "-l", both, "--for=condition=Complete", "--timeout=90s")
+	kubectl(t, "delete", "pod", "-n", namespace, "-l", both)
+	scaleScalers(scalers)
+	checkEnd("export", retried, "Failed", 3)
+	checkEnd("export", finished, "Succeeded", 1)
 }

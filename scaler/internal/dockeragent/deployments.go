@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -32,7 +33,7 @@ func (dp *deployments) restore(saved compose.Memory) { dp.Tracker = compose.NewT
 
 // toComposeEvent converts a container's event. known is nil if the container has not been inspected.
 func toComposeEvent(e *events.Message, known *serviceContainer) compose.Event {
-	signal := signalNumber(e.Actor.Attributes["signal"])
+	signal := engine.SignalNumber(e.Actor.Attributes["signal"])
 	return compose.Event{
 		ID:           e.Actor.ID,
 		Action:       string(e.Action),

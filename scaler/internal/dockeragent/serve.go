@@ -60,6 +60,7 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	d.mu.Lock()
 	d.shuttingDown = true
 	d.mu.Unlock()
+	d.runs.AwaitEngineStop()
 	stop(nil)
 	wg.Wait()
 	if err := context.Cause(runCtx); ctx.Err() == nil {

@@ -1,7 +1,6 @@
 package dockeragent
 
 import (
-	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 )
 
@@ -38,7 +38,7 @@ func newServiceContainer(info *containerInfo) *serviceContainer {
 		Container:    info.compose,
 		name:         info.state.Name,
 		state:        info.inspected.State.Status,
-		stopSignal:   cmp.Or(signalNumber(info.inspected.Config.StopSignal), unix.SIGTERM),
+		stopSignal:   engine.StopSignal(info.inspected.Config),
 		aliases:      map[string][]string{},
 		isOnlyListed: info.isOnlyListed,
 		sidecar:      info.asSidecar(),

@@ -29,7 +29,7 @@ func (h stopHistory) recordEvent(e *events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
 	span, wasSignaled := h[id]
 	switch {
-	case e.Action == events.ActionKill && signalNumber(e.Actor.Attributes["signal"]) != unix.SIGKILL:
+	case e.Action == events.ActionKill && engine.SignalNumber(e.Actor.Attributes["signal"]) != unix.SIGKILL:
 		maps.DeleteFunc(h, func(_ string, old stopSpan) bool { return at.Sub(old.signaledAt) > engine.MaxStopRequestTimeout })
 		h[id] = stopSpan{signaledAt: at}
 	case e.Action == events.ActionStop && wasSignaled:

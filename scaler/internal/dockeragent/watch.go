@@ -124,7 +124,7 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
 				w.planner.RecordUnknownSignal(id, at)
-			} else if signalNumber(signal) == unix.SIGKILL {
+			} else if engine.SignalNumber(signal) == unix.SIGKILL {
 				w.planner.RecordKill(id, at)
 			} else if isTerminationSignal(signal, w.containers[id]) {
 				w.planner.RecordTerminationSignal(id, at)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
@@ -147,4 +148,20 @@ func (c *orchestratorCache) ignoredJobs() map[string][]string {
 	return reasons
 }
 
-func isDeletedRun(_ string, run orchestrator.Run) bool { return run.IsDeleted }
+// takeDeletedRuns removes the runs of which only stopping processes remain, and returns the end of each one's grace
+// period.
+func takeDeletedRuns(runs map[string]orchestrator.Run) (stoppingUntil map[string]time.Time) {
+	stoppingUntil = map[string]time.Time{}
+	for name, run := range runs {
+		if !run.IsDeleted {
+			continue
+		}
+		delete(runs, name)
+		for _, address := range run.Identity.Addresses {
+			if address.ExpiresAt.After(stoppingUntil[name]) {
+				stoppingUntil[name] = address.ExpiresAt
+			}
+		}
+	}
+	return stoppingUntil
+}

@@ -190,7 +190,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if err := t.publishAddresses(ctx, jobs, observedRuns); err != nil {
 		return 0, err
 	}
-	maps.DeleteFunc(observedRuns, isDeletedRun)
+	stoppingUntil := takeDeletedRuns(observedRuns)
 	isWithheld := t.withhold(jobs, observedRuns)
 	if err := t.syncJobs(ctx, epoch, jobs, jobsVersion); err != nil {
 		return 0, err
@@ -202,6 +202,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 		Now:             time.Now(),
 		Jobs:            map[string]job.Configuration{},
 		ObservedRuns:    observedRuns,
+		StoppingUntil:   stoppingUntil,
 		IsFunctionReady: t.IsFunctionReady,
 		ImageBackoffs:   t.imageBackoffs,
 	}

@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"uuid"
 
@@ -24,7 +23,7 @@ type reconcileResult struct {
 // or has runs.
 func (c *Controller) Explain(name, leader string) (e statusview.JobExplanation, found bool) {
 	jobs, observedRuns, _, _ := c.cache.snapshot()
-	maps.DeleteFunc(observedRuns, isDeletedRun)
+	takeDeletedRuns(observedRuns)
 	lastPass := c.lastPass.Load()
 	name = c.resolveName(jobs, name)
 	configured, found := jobs[name]

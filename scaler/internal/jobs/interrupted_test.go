@@ -81,6 +81,11 @@ func TestInterruptedAttemptCountsAndCancelledRunKeepsItsOutput(t *testing.T) {
 		return &orchestrator.Run{Phase: orchestrator.RunFailed, Interrupted: true, Attempts: attempts, Output: "half"}
 	}
 	running := &orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1}
+	stoppingFor := func(gracePeriod time.Duration) *orchestrator.Run {
+		bubbleStart := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
+		address := orchestrator.OwnAddress{IP: "10.0.0.1", ExpiresAt: bubbleStart.Add(gracePeriod)}
+		return &orchestrator.Run{IsDeleted: true, Identity: &orchestrator.Identity{Addresses: []orchestrator.OwnAddress{address}}}
+	}
 	for name, c := range map[string]struct {
 		backoffLimit int
 		observed     *orchestrator.Run
@@ -90,6 +95,8 @@ func TestInterruptedAttemptCountsAndCancelledRunKeepsItsOutput(t *testing.T) {
 	}{
 		"gone, no retry":          {want: `FAILED 1 "" []`},
 		"gone, two retries":       {backoffLimit: 2, want: `BEGUN 2 "" [after 1 with 1 retries]`},
+		"its pod is stopping":     {backoffLimit: 2, observed: stoppingFor(time.Minute), want: `BEGUN 1 "" []`},
+		"its pod's node is lost":  {backoffLimit: 2, observed: stoppingFor(time.Second), want: `BEGUN 2 "" [after 1 with 1 retries]`},
 		"the watch is behind":     {observed: running, appearsLate: true, want: `BEGUN 1 "" []`},
 		"stopped, no retry":       {observed: interrupted(1), want: `FAILED 1 "half" []`},
 		"stopped in last attempt": {backoffLimit: 1, observed: interrupted(2), want: `FAILED 2 "half" []`},

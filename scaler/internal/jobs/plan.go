@@ -45,6 +45,8 @@ type PlanInput struct {
 	ImageBackoffs map[string]ImageBackoff
 	// MissingSince holds, by name, since when the orchestrator has lacked a run that had started.
 	MissingSince map[string]time.Time
+	// StoppingUntil holds, by name, the end of the grace period of a deleted run whose process has not exited.
+	StoppingUntil map[string]time.Time
 }
 
 // ImageBackoff is the retry state of an image that could not be pulled.
@@ -165,6 +167,11 @@ func (r Run) usedAttempts() int {
 // retry, it starts again once its job exists and its dependencies are ready. Until then they are not in use, or an
 // exclusive group and the run could wait for each other.
 func (p *Plan) planInterruptedRun(in PlanInput, run Run) {
+	if until := in.StoppingUntil[run.Name]; in.Now.Before(until) {
+		p.WaitReasons[run.Name] = "its interrupted attempt is still stopping"
+		p.recheckAt(until)
+		return
+	}
 	if run.usedAttempts() > run.Spec.BackoffLimit {
 		if failAt := in.MissingSince[run.Name].Add(maxWatchLag); in.Now.Before(failAt) {
 			p.recheckAt(failAt)

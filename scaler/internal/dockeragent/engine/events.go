@@ -1,14 +1,18 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
+	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -106,4 +110,24 @@ func (e *Client) SubscribeExecEvents(ctx context.Context) client.EventsResult {
 		filters.Add("label", function.AnnotationFunction)
 	}
 	return e.API().Events(ctx, client.EventsListOptions{Filters: filters})
+}
+
+// SignalNumber parses a signal in the forms that the engine accepts: 28, SIGWINCH, WINCH or SIGRTMIN+3. It
+// returns 0 for anything else.
+func SignalNumber(text string) unix.Signal {
+	const firstRealTimeSignal = 34 // SIGRTMIN as programs see it
+	if n, err := strconv.Atoi(text); err == nil && n > 0 {
+		return unix.Signal(n)
+	}
+	name := "SIG" + strings.TrimPrefix(strings.ToUpper(text), "SIG")
+	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
+		n, _ := strconv.Atoi(offset) // 0 for SIGRTMIN itself
+		return firstRealTimeSignal + unix.Signal(n)
+	}
+	return unix.SignalNum(name)
+}
+
+// StopSignal returns the signal with which the engine asks a container to stop.
+func StopSignal(c *container.Config) unix.Signal {
+	return cmp.Or(SignalNumber(c.StopSignal), unix.SIGTERM)
 }

@@ -3,6 +3,12 @@ package runs
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -12,7 +18,77 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
+	"github.com/slimfaas/slimfaas/shared/util/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
+
+// stopsFileName is the file with Manager.stoppedAt. An engine that shuts down stops the agent together with the runs,
+// and afterwards knows only their exit codes.
+const stopsFileName = "runstops.json"
+
+// engineStopSpread is how much later than the agent a run may get its stop signal from an engine that shuts down.
+const engineStopSpread = 500 * time.Millisecond
+
+// recordStop remembers that a run has got its stop signal. Only the event loop calls it.
+func (r *Manager) recordStop(name string, at time.Time) {
+	r.mu.Lock()
+	r.stoppedAt[name] = at
+	maps.DeleteFunc(r.stoppedAt, func(name string, _ time.Time) bool { return r.runs[name] == nil })
+	text, err := json.Marshal(r.stoppedAt)
+	r.mu.Unlock()
+	if err == nil && r.stateDir != "" {
+		err = atomicfile.Write(filepath.Join(r.stateDir, stopsFileName), text)
+	}
+	if err != nil {
+		r.log.Warn("cannot save that a run got its stop signal", "run", name, "err", err)
+	}
+}
+
+// restoreStops loads what recordStop has saved.
+func (r *Manager) restoreStops() {
+	if r.stateDir == "" {
+		return
+	}
+	var saved map[string]time.Time
+	text, err := os.ReadFile(filepath.Join(r.stateDir, stopsFileName))
+	if err == nil {
+		err = json.Unmarshal(text, &saved)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.log.Warn("cannot read which runs got their stop signal; their exit codes count", "err", err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.Copy(r.stoppedAt, saved)
+}
+
+// failIfStopped turns a success into an interruption if the container got its stop signal during its last attempt.
+func (r *Manager) failIfStopped(state wire.LocalRun, c *container.InspectResponse) wire.LocalRun {
+	r.mu.Lock()
+	stoppedAt := r.stoppedAt[strings.TrimPrefix(c.Name, "/")]
+	r.mu.Unlock()
+	if state.State != wire.LocalRunSucceeded || !stoppedAt.After(engine.ParseTime(c.State.StartedAt)) {
+		return state
+	}
+	state = state.AsInterrupted(state.EndedUnixMs)
+	state.Detail = "it was interrupted, because its container or the Docker engine was stopped"
+	return state
+}
+
+// AwaitEngineStop gives an engine that may be shutting down the time to report the stop signals of the runs in
+// progress. It is called before Run is told to return.
+func (r *Manager) AwaitEngineStop() {
+	r.mu.Lock()
+	deadline := cmp.Or(r.stopSignalAt, time.Now()).Add(engineStopSpread)
+	isAnyRunning := false
+	for name := range r.runs {
+		isAnyRunning = isAnyRunning || r.publishedState.Run(name).State == wire.LocalRunRunning
+	}
+	r.mu.Unlock()
+	if isAnyRunning {
+		time.Sleep(time.Until(deadline))
+	}
+}
 
 // NoteStopSignal records that this process has been told to stop, which may be seconds before Run returns.
 func (r *Manager) NoteStopSignal() {
@@ -35,6 +111,7 @@ func (r *Manager) Interrupt(ctx context.Context, containerIDs []string, stopTime
 			continue
 		}
 		state, _ := runStateOf(c, nil)
+		state = r.failIfStopped(state, c)
 		state.Name, state.ID = strings.TrimPrefix(c.Name, "/"), c.Config.Labels[label.RunID]
 		state.Job = c.Config.Labels[label.JobName]
 		if !state.Ended() {

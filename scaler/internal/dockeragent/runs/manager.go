@@ -2,7 +2,7 @@
 //
 // A job run's container is started only from the state "created", so a finished run is never repeated, and the engine
 // retries its failures (on-failure:N). A run that is stopped from outside fails only after 15 s, because the engine may
-// be restarting.
+// be restarting. The engine does not retry an exit with 0, so after a stop signal the scaler does.
 package runs
 
 import (
@@ -86,6 +86,7 @@ type Manager struct {
 	stopSignalAt      time.Time // when this process was told to stop; zero if that is unknown
 	jobTemplates      map[string]*Template
 	runs              map[string]*jobRun
+	stoppedAt         map[string]time.Time // by run name: when it last got its stop signal, by the engine's clock
 }
 
 // NewManager returns a Manager. It does not contact the engine until Run is called.
@@ -104,6 +105,7 @@ func NewManager(o Options) *Manager {
 		syncRequested:   notify.NewSignal(),
 		jobTemplates:    map[string]*Template{},
 		runs:            map[string]*jobRun{},
+		stoppedAt:       map[string]time.Time{},
 	}
 }
 
@@ -199,6 +201,7 @@ func (r *Manager) Run(ctx context.Context) error {
 	r.rootCtx = ctx
 	r.mu.Unlock()
 	r.restoreResults()
+	r.restoreStops()
 	defer r.wg.Wait()
 	defer r.setUnderLock(&r.shuttingDown, true)
 	return engine.FollowWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
@@ -239,11 +242,7 @@ func (r *Manager) followEvents(ctx context.Context) (synced bool, err error) {
 				continue
 			}
 			if e.Actor.Attributes[label.RunID] != "" {
-				r.mu.Lock()
-				if tracked := r.runs[e.Actor.Attributes["name"]]; tracked != nil {
-					tracked.wakeup.Send()
-				}
-				r.mu.Unlock()
+				r.handleRunEvent(&e)
 				continue
 			}
 		case err := <-stream.Err:
@@ -255,6 +254,20 @@ func (r *Manager) followEvents(ctx context.Context) (synced bool, err error) {
 			return true, err
 		}
 	}
+}
+
+// handleRunEvent makes a run inspect its container again.
+func (r *Manager) handleRunEvent(e *events.Message) {
+	r.mu.Lock()
+	tracked := r.runs[e.Actor.Attributes["name"]]
+	r.mu.Unlock()
+	if tracked == nil {
+		return
+	}
+	if e.Action == events.ActionKill && tracked.stopSignal.Load() == engine.SignalNumber(e.Actor.Attributes["signal"]) {
+		r.recordStop(tracked.name, time.Unix(0, e.TimeNano))
+	}
+	tracked.wakeup.Send()
 }
 
 // wakeRunIn makes the run in a container, if there is one, inspect it again.

@@ -31,6 +31,7 @@ type jobRun struct {
 	initialStateKnown chan struct{} // closed once its state has been read from the engine
 
 	containerID atomic.Value // a string, once the container exists; also read by the event loop
+	stopSignal  atomic.Value // a unix.Signal, likewise
 
 	spec    *engine.ContainerSpec // the container to create; nil once it exists
 	isFinal bool                  // its state no longer changes; it only waits to be dropped
@@ -146,6 +147,7 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 	}
 	tracked.spec = nil
 	tracked.containerID.Store(ctr.ID)
+	tracked.stopSignal.Store(engine.StopSignal(ctr.Config))
 	if ctr.State.Status == container.StateCreated && ctr.State.Error == "" {
 		// Arriving tells scalers that the run is about to get an address and may use it before it is
 		// published.
@@ -180,6 +182,7 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 		tracked.wakeup.Send()
 		return 0, false
 	}
+	state = r.failIfStopped(state, ctr)
 	state.Output = r.readOutput(ctx, ctr)
 	if ctx.Err() != nil {
 		return 0, false

@@ -41,6 +41,25 @@ func (r Reader) PodCreateError(ctx context.Context, object Object) (string, erro
 	return DescribePodCreateError(object.Namespace, message), nil
 }
 
+// WasLastPodKilled reports whether the kubelet had to stop a container, other than a sidecar, of the pod that a Job
+// created last. Events outlive the pod, usually by an hour.
+func (r Reader) WasLastPodKilled(ctx context.Context, job Object) (bool, error) {
+	created, err := r.list(ctx, job, fields.Set{"reason": "SuccessfulCreate"})
+	if len(created) == 0 {
+		return false, err
+	}
+	_, podName, _ := strings.Cut(created[len(created)-1].Message, "Created pod: ")
+	pod := Object{
+		Namespace: job.Namespace,
+		Kind:      "Pod",
+		Name:      podName,
+	}
+	kills, err := r.list(ctx, pod, fields.Set{"reason": "Killing"})
+	return slices.ContainsFunc(kills, func(e corev1.Event) bool {
+		return strings.HasPrefix(e.InvolvedObject.FieldPath, "spec.containers{")
+	}), err
+}
+
 // PodWarning returns the currentPodWarning of a pod that has a node.
 func (r Reader) PodWarning(ctx context.Context, object Object) (string, error) {
 	events, err := r.list(ctx, object, nil)

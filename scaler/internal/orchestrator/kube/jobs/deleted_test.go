@@ -41,6 +41,7 @@ func TestPodsOutliveTheirDeletedJob(t *testing.T) {
 			kubeJobs:    map[string]*batchv1.Job{},
 			pods:        map[string]map[string]*corev1.Pod{},
 			deletedRuns: map[string]deletedRun{},
+			stoppedPods: map[string]map[stoppedPod]bool{},
 		}
 		s.putPod(podtest.New(ofRun), false)
 		if sawJob {

@@ -57,6 +57,7 @@ type session struct {
 	kubeJobs          map[string]*batchv1.Job           // by run name, which is unique across namespaces
 	pods              map[string]map[string]*corev1.Pod // by run name, then pod name
 	deletedRuns       map[string]deletedRun             // by run name
+	stoppedPods       map[string]map[stoppedPod]bool    // by run name, until its Job and its pods are gone
 	outputs           map[string]*attemptOutput         // by run name
 	lastOutputs       map[string]*lastOutput            // by run name, for unfinished runs that are being deleted
 	eventReasons      map[string]string                 // by run name: why it is pending, according to Events
@@ -122,6 +123,7 @@ func (s *session) runState(name string) orchestrator.Run {
 		return owner != nil && owner.UID != j.UID
 	})
 	run := runFromJob(j, pods)
+	s.confirmSuccess(&run, j, pods)
 	run.Namespace = j.Namespace
 	priorAttempts, _ := strconv.Atoi(j.Labels[labelPriorAttempts]) // 0 without the label
 	run.Attempts += priorAttempts
@@ -146,6 +148,7 @@ func (s *session) runState(name string) orchestrator.Run {
 	case !cached.isFetched:
 		// Report the end only once the output is read.
 		run.Phase = orchestrator.RunRunning
+		run.Interrupted = false
 		run.EndedAt = time.Time{}
 	default:
 		run.Output = cached.text
@@ -234,6 +237,7 @@ func (s *session) removeKubeJob(_, name string) {
 		}
 	}
 	delete(s.kubeJobs, name)
+	delete(s.stoppedPods, name)
 	delete(s.outputs, name)
 	delete(s.lastOutputs, name)
 	delete(s.eventReasons, name)
@@ -247,6 +251,7 @@ func (s *session) putPod(pod *corev1.Pod, deleted bool) {
 	runName := ""
 	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == kindJob {
 		runName = controller.Name
+		s.trackStop(runName, controller.UID, pod)
 	}
 	if deleted {
 		for name, pods := range s.pods {
@@ -258,6 +263,9 @@ func (s *session) putPod(pod *corev1.Pod, deleted bool) {
 		delete(s.pods[runName], pod.Name)
 		if len(s.pods[runName]) == 0 {
 			delete(s.pods, runName)
+		}
+		if s.kubeJobs[runName] == nil && s.snapshotDelivered {
+			delete(s.stoppedPods, runName)
 		}
 	} else if runName != "" {
 		if s.pods[runName] == nil {

@@ -27,6 +27,8 @@ const (
 	// SlimFaas job), so that other installations in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
 	labelRunID        = "slimfaas.io/run" // the run's id in the queue
+	// labelFailsIfStopped marks a Job whose success does not count if its pod was deleted before it exited.
+	labelFailsIfStopped = "slimfaas.io/fails-if-stopped"
 )
 
 // extraJobTTL is added to a Job's ttlSecondsAfterFinished. The scaler normally deletes a finished Job itself, so
@@ -156,8 +158,9 @@ func buildJob(
 	// The TTL was validated against job.MaxTTLSeconds, so the sum fits in an int32.
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	if kubeJob.Spec.PodReplacementPolicy == nil {
-		// With the default of Kubernetes, two pods could overlap, and a run that ends within its grace period would repeat.
+		// With the default of Kubernetes, two pods could overlap. With this policy, it takes a stopped pod's 0 for success.
 		kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
+		kubeJob.Labels[labelFailsIfStopped] = "true"
 	}
 	if deadline := c.Deadline(run); deadline > 0 {
 		kubeJob.Spec.ActiveDeadlineSeconds = new(int64(deadline / time.Second))

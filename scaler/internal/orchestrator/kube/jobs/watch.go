@@ -155,6 +155,7 @@ func (r *Runner) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		kubeJobs:     map[string]*batchv1.Job{},
 		pods:         map[string]map[string]*corev1.Pod{},
 		deletedRuns:  map[string]deletedRun{},
+		stoppedPods:  map[string]map[stoppedPod]bool{},
 		outputs:      map[string]*attemptOutput{},
 		lastOutputs:  map[string]*lastOutput{},
 		eventReasons: map[string]string{},
@@ -188,6 +189,7 @@ func (r *Runner) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		}
 		return false, fmt.Errorf("list jobs: timed out after %s", apiclient.SyncTimeout)
 	}
+	s.findMissedStops(ctx)
 	s.publishSnapshot()
 	defer s.stopPublishing()
 	wg.Go(func() { s.pollPendingRuns(ctx) })
