@@ -1,6 +1,8 @@
 package validate
 
 import (
+	"cmp"
+
 	"go.yaml.in/yaml/v3"
 
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -23,17 +25,23 @@ func (r *Report) checkCronJob(n *yaml.Node) {
 	if err := job.CheckCronJobName(name); err != nil && name != "" { // it may have a generateName
 		r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, IsError: true, Text: err.Error()})
 	}
-	list := n
-	for _, key := range []string{"spec", "jobTemplate", "spec", "template", "spec", "containers"} {
-		list = mappingValue(list, key)
+	podNode := n
+	for _, key := range []string{"spec", "jobTemplate", "spec", "template", "spec"} {
+		podNode = mappingValue(podNode, key)
 	}
-	var containers []struct {
-		Resources struct{ Requests, Limits map[string]any }
+	var pod struct {
+		Resources  resources
+		Containers []struct{ Resources resources }
 	}
-	if list == nil || list.Decode(&containers) != nil || len(containers) == 0 {
+	if podNode == nil || podNode.Decode(&pod) != nil || len(pod.Containers) == 0 {
 		return
 	}
-	if resources := containers[0].Resources; len(resources.Requests)+len(resources.Limits) == 0 {
-		r.addWarning(list.Line, name, defaultResourcesWarning)
+	if pod.Resources.isEmpty() && pod.Containers[0].Resources.isEmpty() {
+		r.addWarning(cmp.Or(mappingValue(podNode, "containers"), podNode).Line, name, defaultResourcesWarning)
 	}
 }
+
+// resources are those of a pod or a container.
+type resources struct{ Requests, Limits map[string]any }
+
+func (r resources) isEmpty() bool { return len(r.Requests)+len(r.Limits) == 0 }

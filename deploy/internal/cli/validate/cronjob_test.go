@@ -6,6 +6,20 @@ import (
 	"testing"
 )
 
+func TestCronJobWithPodResourcesGetsNoWarning(t *testing.T) {
+	report, err := CheckFile(t.Context(), []byte(`apiVersion: batch/v1
+kind: CronJob
+metadata: {name: report, annotations: {SlimFaas/Job: "true"}}
+spec: {jobTemplate: {spec: {template: {spec: {resources: {limits: {memory: 2Gi}}, containers: [{name: main}]}}}}}
+`), Source{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(report.Findings) > 0 {
+		t.Errorf("findings = %v, want none", report.Findings)
+	}
+}
+
 func TestCronJobNameAndResources(t *testing.T) {
 	const requests = "{requests: {cpu: 1}}"
 	for _, tc := range []struct {

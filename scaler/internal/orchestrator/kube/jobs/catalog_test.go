@@ -6,6 +6,7 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
@@ -58,5 +59,20 @@ func TestKilledRunNamesDefaultMemoryLimit(t *testing.T) {
 	}}
 	if got := runFromJob(j, map[string]*corev1.Pod{"a": pod}).Detail; !strings.Contains(got, "100Mi, SlimFaas' default") {
 		t.Errorf("the reason is %q", got)
+	}
+}
+
+func TestPodWithItsOwnResourcesGetsNoDefaults(t *testing.T) {
+	c := testCronJob()
+	pod := &c.Spec.JobTemplate.Spec.Template.Spec
+	pod.Containers[0].Resources = corev1.ResourceRequirements{}
+	pod.Resources = &corev1.ResourceRequirements{Limits: corev1.ResourceList{"memory": resource.MustParse("2Gi")}}
+	configuration, _ := configurationFromCronJob(c)
+	j, err := buildJob(&c.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "run"}, "sys")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := j.Spec.Template.Spec.Containers[0].Resources; len(got.Requests)+len(got.Limits) > 0 {
+		t.Errorf("resources of the container = %v, want none", got)
 	}
 }

@@ -59,6 +59,9 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
 		mainContainer := &template.Template.Spec.Containers[0]
 		base.Image, base.Resources = mainContainer.Image, resourcesFromKube(mainContainer.Resources)
+		if own := template.Template.Spec.Resources; base.Resources == nil && own != nil && resourcesFromKube(*own) != nil {
+			base.Resources = &job.Resources{} // the pod has its own, so the container gets no defaults
+		}
 		if len(mainContainer.Command) == 0 {
 			base.Entrypoint = job.EntrypointUnknown
 			base.ArgsChooseProgram = len(mainContainer.Args) > 0
