@@ -3,9 +3,12 @@
 package allinone
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -99,6 +102,50 @@ func TestRenamedProjectIsNotWokenEmpty(t *testing.T) {
 	renamed.followAdvice("notes", "docker rm "+old.containerOf("notes"))
 	awaitSite(t, http.StatusOK, "notes")
 	expectOnlySite(t, v, "notes")
+}
+
+func TestSiteWaitsForItsDisk(t *testing.T) {
+	testkit.SkipIfShort(t)
+	skipUnlessOwnEngine(t) // whose mount namespace the test shares
+	importSiteImage(t)
+	startOnProxyNetwork(t)
+	const mountPoint = "/mnt/disk"
+	const dataDir = mountPoint + "/wiki"
+	runCommand(t, "", "mount", "-t", "tmpfs", "mnt", "/mnt")
+	t.Cleanup(func() {
+		if out, err := exec.CommandContext(context.Background(), "umount", "--lazy", "/mnt").CombinedOutput(); err != nil {
+			t.Errorf("unmounting /mnt: %v: %s", err, out)
+		}
+	})
+	disk := t.TempDir()
+	err := errors.Join(os.Mkdir(mountPoint, 0o755), os.Mkdir(disk+"/wiki", 0o755),
+		os.WriteFile(disk+"/wiki/site", []byte("old notes"), 0o644))
+	if err != nil {
+		t.Fatal(err)
+	}
+	runCommand(t, "", "mount", "--bind", disk, mountPoint)
+	p := newProject(t, "wiki")
+	p.apply(projectHeader + "  wiki: {<<: *demo, image: " + siteImage + `, command: [/site], volumes: ["` + dataDir + `:/data"],
+    labels: {<<: *fn, SlimFaas/Port: "8080", SlimFaas/Host: ` + siteHost + "}}\n")
+	awaitSite(t, http.StatusOK, "old notes")
+	p.awaitState("wiki", "exited")
+
+	runCommand(t, "", "umount", mountPoint)
+	if got := visitOnce(t.Context(), siteURL); got.status != http.StatusServiceUnavailable {
+		t.Fatalf("the first visit got %d %s, want 503", got.status, got.body)
+	}
+	v := startVisitor(t, siteURL)
+	docker(t, "restart", proxyContainer)
+	awaitOutput(t, "doctor", dataDir, true)
+	awaitSite(t, http.StatusServiceUnavailable, dataDir)
+	awaitSite(t, http.StatusServiceUnavailable, "up -d")
+	if _, err := os.Stat(dataDir); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("error of stat below the mount point = %v, want that nothing exists there", err)
+	}
+
+	runCommand(t, "", "mount", "--bind", disk, mountPoint)
+	awaitSite(t, http.StatusOK, "old notes")
+	expectOnlySite(t, v, "old notes")
 }
 
 func TestDeletedProjectStartsOnlyWhatNeedsNoFiles(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 )
 
@@ -63,17 +62,18 @@ func (d *Driver) refreshProject(ctx context.Context, service compose.Key) error 
 	return nil
 }
 
-// confirmProjectDir reports whether an action may run target, or a clone of it, as far as its project directory is
-// concerned. Otherwise it ends the action. No event announces that a directory has gone, so each start has to ask.
-func (d *Driver) confirmProjectDir(ctx context.Context, w *workload, a plan.Action, target *containerInfo) bool {
+// confirmPaths reports whether an action may run target, or a clone of it, as far as the paths that it mounts are
+// concerned. Otherwise it ends the action. No event announces that a path has gone, so each start has to ask.
+func (d *Driver) confirmPaths(ctx context.Context, w *workload, a plan.Action, target *containerInfo) bool {
 	d.mu.Lock()
 	if primary := w.primaryContainer(); target.state.IsClone && primary != nil { // a clone lacks Compose's labels
 		target = primary
 	}
-	dir, name := engine.MountedProjectDir(target.inspected), target.state.Name
+	inspected, name := target.inspected, target.state.Name
 	ids := slices.Collect(maps.Keys(w.containers))
 	d.mu.Unlock()
-	if !d.engine.IsDirMissing(ctx, dir) {
+	missing := d.engine.FindMissingPath(ctx, inspected)
+	if missing.Path == "" {
 		return true
 	}
 	for _, id := range ids {
@@ -82,8 +82,8 @@ func (d *Driver) confirmProjectDir(ctx context.Context, w *workload, a plan.Acti
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	failureText := ""
-	if !w.lacksProjectDir() { // otherwise it is a problem of the whole function
-		failureText = engine.MissingDirProblem(dir, name)
+	if !w.lacksPath() { // otherwise it is a problem of the whole function
+		failureText = missing.Problem(name)
 	}
 	d.deployments.CancelAgentStart(a.ID)
 	w.planner.RecordActionResult(time.Now(), a, failureText)

@@ -49,8 +49,7 @@ type containerInfo struct {
 	// isOnlyListed means that it cannot be inspected, so only its name, labels, networks and status are known.
 	isOnlyListed bool
 
-	// missingProjectDir is its Compose project's directory, if it is stopped and needs that directory, which is gone.
-	missingProjectDir string
+	missing engine.MissingPath // set only while it is stopped
 
 	problems []string // why it cannot be a function
 	warnings []string // likely misconfigurations, each with its fix

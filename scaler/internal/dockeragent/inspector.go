@@ -49,7 +49,9 @@ func (in *inspector) inspect(ctx context.Context, id string) (*containerInfo, er
 		if in.engine.IsPodman() && info.state.Status == plan.Exited {
 			info.state.WasStopRequested = in.engine.IsStoppedByRequest(ctx, id)
 		}
-		info.missingProjectDir = in.findMissingProjectDir(ctx, info)
+		if info.isStopped() {
+			info.missing = in.engine.FindMissingPath(ctx, inspected)
+		}
 		info.problems = append(info.problems, in.reconnect(ctx, info)...)
 		return info, in.keepApartFromNamesake(ctx, info)
 	}

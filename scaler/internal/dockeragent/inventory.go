@@ -186,7 +186,7 @@ func (inv *inventory) containersToInspect(list []container.Summary, isFirstSyncO
 // networks.
 func (info *containerInfo) matchesListing(listed *container.Summary) bool {
 	inspected := info.inspected
-	hasProblems := len(info.problems) > 0 || info.missingProjectDir != ""
+	hasProblems := len(info.problems) > 0 || info.missing.Path != ""
 	if hasProblems || listed.NetworkSettings == nil || inspected.NetworkSettings == nil {
 		return false
 	}

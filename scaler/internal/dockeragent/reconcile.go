@@ -30,7 +30,7 @@ func (d *Driver) reconcile(w *workload) {
 		}
 	}
 	now := time.Now()
-	if w.lacksProjectDir() { // nothing must wait for it, neither a request nor an exclusive group
+	if w.lacksPath() { // nothing must wait for it, neither a request nor an exclusive group
 		w.planner.Scale(now, 0, nil)
 	}
 	deadlines := d.deployments.updateHolds(now, w)
@@ -81,7 +81,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		if runsTarget && !d.confirmStart(ctx, w, a, target) {
 			return
 		}
-		if runsTarget && !d.confirmProjectDir(ctx, w, a, target) {
+		if runsTarget && !d.confirmPaths(ctx, w, a, target) {
 			return
 		}
 		id, failureText := d.actuator.run(ctx, functionName, a, target, spec)

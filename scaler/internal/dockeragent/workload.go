@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
-	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/names"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/readiness"
@@ -72,8 +71,8 @@ func (w *workload) problems() []string {
 	switch {
 	case primary == nil:
 		return nil
-	case w.lacksProjectDir(): // the remedies of other problems need the directory
-		return []string{engine.MissingDirProblem(primary.missingProjectDir, primary.state.Name)}
+	case w.lacksPath(): // the remedies of other problems need the path
+		return []string{primary.missing.Problem(primary.state.Name)}
 	}
 	return primary.problems
 }

@@ -21,13 +21,62 @@ var absentImage = "sha256:" + strings.Repeat("0", 64)
 // MountedProjectDir returns the directory of c's Compose project if c mounts it or a path below it, and otherwise "".
 func MountedProjectDir(c *container.InspectResponse) string {
 	dir := path.Clean(c.Config.Labels[compose.LabelWorkingDir])
-	isBelow := func(m container.MountPoint) bool {
-		return m.Type == mount.TypeBind && strings.HasPrefix(path.Clean(m.Source)+"/", dir+"/")
-	}
-	if !path.IsAbs(dir) || !slices.ContainsFunc(c.Mounts, isBelow) {
+	isInProject := func(m container.MountPoint) bool { return m.Type == mount.TypeBind && isWithin(m.Source, dir) }
+	if !path.IsAbs(dir) || !slices.ContainsFunc(c.Mounts, isInProject) {
 		return ""
 	}
 	return dir
+}
+
+// isWithin reports whether file is dir or lies below it.
+func isWithin(file, dir string) bool { return strings.HasPrefix(path.Clean(file)+"/", dir+"/") }
+
+// volatileDirs are emptied by every boot, so a path that is missing there is no sign of a missing disk.
+var volatileDirs = []string{"/tmp", "/var/tmp", "/run", "/var/run", "/dev"}
+
+// dataPaths returns the sources of c's writable bind mounts outside its project, if c has run and so may have data
+// there.
+func dataPaths(c *container.InspectResponse) (paths []string) {
+	if ParseTime(c.State.StartedAt).IsZero() {
+		return nil
+	}
+	exemptDirs := append([]string{path.Clean(c.Config.Labels[compose.LabelWorkingDir])}, volatileDirs...)
+	for _, m := range c.Mounts {
+		isExempt := slices.ContainsFunc(exemptDirs, func(dir string) bool { return isWithin(m.Source, dir) })
+		if m.Type == mount.TypeBind && m.RW && !isExempt {
+			paths = append(paths, path.Clean(m.Source))
+		}
+	}
+	return paths
+}
+
+// MissingPath is a path of the engine's host without which a container must not start. The zero value means none.
+type MissingPath struct {
+	Path         string
+	IsProjectDir bool // otherwise it is the source of a bind mount, whose disk may be mounted later
+}
+
+// FindMissingPath returns the first path that c needs and that the engine's host lacks.
+func (e *Client) FindMissingPath(ctx context.Context, c *container.InspectResponse) MissingPath {
+	if dir := MountedProjectDir(c); e.IsDirMissing(ctx, dir) {
+		return MissingPath{Path: dir, IsProjectDir: true}
+	}
+	for _, source := range dataPaths(c) {
+		if e.IsDirMissing(ctx, source) {
+			return MissingPath{Path: source}
+		}
+	}
+	return MissingPath{}
+}
+
+// Problem says why the named container is not started, and what to do.
+func (m MissingPath) Problem(containerName string) string {
+	if m.IsProjectDir {
+		return MissingDirProblem(m.Path, containerName)
+	}
+	return "the path " + m.Path + " that it mounts is missing, so it would start without its data; " +
+		"mount its disk, and it can wake within 30 s; to start it with an empty directory instead, " +
+		"run docker compose up -d in its project, or: docker start " + containerName
 }
 
 // IsDirMissing reports whether the engine says that a directory does not exist on its host. A start would create the

@@ -36,6 +36,36 @@ func TestMountedProjectDir(t *testing.T) {
 	}
 }
 
+func TestDataPaths(t *testing.T) {
+	t.Parallel()
+	const hasRun, hasNotRun = "2026-01-01T00:00:00Z", "0001-01-01T00:00:00Z"
+	for _, c := range []struct {
+		startedAt        string
+		kind             mount.Type
+		source           string
+		isWritable, want bool
+	}{
+		{hasRun, mount.TypeBind, "/mnt/disk/wiki", true, true},
+		{hasRun, mount.TypeBind, "/srv/notes-data", true, true},
+		{hasRun, mount.TypeBind, "/tmpdisk/wiki", true, true},
+		{hasNotRun, mount.TypeBind, "/mnt/disk/wiki", true, false},
+		{hasRun, mount.TypeBind, "/mnt/disk/music", false, false},
+		{hasRun, mount.TypeBind, "/srv/notes/data", true, false},
+		{hasRun, mount.TypeBind, "/dev/shm/transcode", true, false},
+		{hasRun, mount.TypeBind, "/var/run/docker.sock", true, false},
+		{hasRun, mount.TypeVolume, "/var/lib/docker/volumes/data/_data", true, false},
+	} {
+		got := dataPaths(&container.InspectResponse{
+			State:  &container.State{StartedAt: c.startedAt},
+			Config: &container.Config{Labels: map[string]string{compose.LabelWorkingDir: "/srv/notes"}},
+			Mounts: []container.MountPoint{{Type: c.kind, Source: c.source, RW: c.isWritable}},
+		})
+		if (len(got) > 0) != c.want {
+			t.Errorf("%+v: dataPaths() = %q, want the source: %t", c, got, c.want)
+		}
+	}
+}
+
 func TestOnlyNativeDockerCallsADirectoryMissing(t *testing.T) {
 	t.Parallel()
 	const invalid = `invalid mount config for type "bind": `
