@@ -32,7 +32,7 @@ func (p *deployment) expectDatabaseNeeded(duration time.Duration, reason string)
 func (p *deployment) expectDatabaseIdleAfter(delay time.Duration) {
 	p.t.Helper()
 	if delay > 0 {
-		p.expectDatabaseNeeded(delay-time.Millisecond, "depends on it")
+		p.expectDatabaseNeeded(delay-time.Millisecond, "service")
 		time.Sleep(time.Millisecond)
 	}
 	if got := p.publishedNeed("db"); got != "" {
@@ -82,6 +82,13 @@ func TestDeploymentKeepsItsDependenciesAwake(t *testing.T) {
 		p.exit("migrate", 0)
 		p.expectDatabaseNeeded(9*time.Second, mayStart)
 		p.start("web", "")
+		p.expectDatabaseIdleAfter(0)
+	})
+	simulateDeployment(t, "while a service that does not depend on it is new", func(p *deployment) {
+		p.runDatabase()
+		p.create("worker", "")
+		p.expectDatabaseNeeded(9*time.Second, mayStart)
+		p.start("worker", "")
 		p.expectDatabaseIdleAfter(0)
 	})
 	simulateDeployment(t, "between two one-shot services that have run before", func(p *deployment) {
@@ -149,7 +156,8 @@ func TestDependenciesOfDeploymentSleepAgain(t *testing.T) {
 		p.create("other", "")
 		p.rename("other", "0123456789ab_wiki-other")
 		p.setHealth("db", container.Healthy)
-		p.expectDatabaseIdleAfter(0) // a later deployment of another service does not count
+		p.start("other", "")
+		p.expectDatabaseIdleAfter(0) // a later deployment does not count for the containers that an earlier one left
 	})
 	simulateDeployment(t, "after a failed migration", func(p *deployment) {
 		deploy(p)
@@ -192,7 +200,7 @@ func TestDependenciesOfDeploymentSleepAgain(t *testing.T) {
 		p.create("web", "")
 		p.create("db", "")
 		p.start("db", container.Starting)
-		p.expectDatabaseIdleAfter(0)
+		p.expectDatabaseIdleAfter(compose.GracePeriod) // Compose does not wait for its health
 	})
 	simulateDeployment(t, "after a wake", func(p *deployment) {
 		p.runDatabase()

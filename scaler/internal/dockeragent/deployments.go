@@ -75,6 +75,7 @@ func (dp *deployments) updateHolds(now time.Time, w *workload) (changesAt []time
 func (dp *deployments) affectedBy(changed compose.Key) iter.Seq[*workload] {
 	return func(yield func(*workload) bool) {
 		dependencies := dp.Dependencies(changed)
+		isDeploying := dp.IsDeploying(time.Now(), changed.Project)
 		for id, s := range dp.inventory.services {
 			w := dp.inventory.workloadByContainer[id]
 			if s.Project != changed.Project || w == nil {
@@ -85,7 +86,8 @@ func (dp *deployments) affectedBy(changed compose.Key) iter.Seq[*workload] {
 				isAffected = s.HasNeverRun && slices.Contains(append(dp.Dependencies(s.Key), s.Service), changed.Service)
 			} else {
 				mayBeHeld := s.HasNeverRun || (s.IsFromCompose1 && s.Phase != compose.Running)
-				isAffected = mayBeHeld || w.deploymentNeed.Reason != "" || slices.Contains(dependencies, s.Service)
+				mayBeNeeded := isDeploying || w.deploymentNeed.Reason != "" || slices.Contains(dependencies, s.Service)
+				isAffected = mayBeHeld || mayBeNeeded
 			}
 			if isAffected && !yield(w) {
 				return

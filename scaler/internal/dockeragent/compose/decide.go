@@ -15,7 +15,7 @@ const MaxTaskDuration = 6 * time.Hour
 type Decision struct {
 	// Hold is zero if the agent may start and clone the container.
 	Hold plan.Hold
-	// Need applies to the running services of its depends_on chain. Compose fails if one of them stops too early.
+	// Need applies to the running services of its depends_on chain or its project; see NeedFor.
 	Need Need
 }
 
@@ -25,7 +25,7 @@ type Need struct {
 	Until  time.Time
 }
 
-const reasonMayStart = "Compose may be about to start a service that depends on it"
+const reasonMayStart = "Compose may be about to start a service of its project"
 
 // Decide returns the decision for a container. It is zero for one that Compose did not create.
 func (t *Tracker) Decide(now time.Time, id string) (d Decision) {
@@ -89,15 +89,26 @@ func (t *Tracker) hasWaitingDependent(oneShot *tracked) bool {
 	return false
 }
 
-// NeedFor returns the longest Need of the containers that have a service in their depends_on chain.
+// NeedFor returns the longest Need of the containers that have a service in their depends_on chain. While Compose may
+// be about to start a container, it needs the whole project: since 5.7, it plans no start for a service that was
+// running when it began, and fails if that has exited by the time it waits for it.
 func (t *Tracker) NeedFor(now time.Time, service Key) (longest Need) {
 	for id, s := range t.containers {
-		if s.Project != service.Project || !slices.Contains(t.Dependencies(s.Key), service.Service) {
+		if s.Project != service.Project {
 			continue
 		}
-		if need := t.Decide(now, id).Need; need.Until.After(longest.Until) {
+		need := t.Decide(now, id).Need
+		if !need.Until.After(longest.Until) {
+			continue
+		}
+		if need.Reason == reasonMayStart || slices.Contains(t.Dependencies(s.Key), service.Service) {
 			longest = need
 		}
 	}
 	return longest
+}
+
+// IsDeploying reports whether every running service of a project is needed.
+func (t *Tracker) IsDeploying(now time.Time, project string) bool {
+	return t.NeedFor(now, Key{Project: project}).Reason != ""
 }
