@@ -37,7 +37,7 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 	if workloads := a.workloads.Snapshot(); workloads.Synced && a.controller.Epoch() > 0 {
 		byFunction := map[string][]string{}
 		for name, f := range workloads.Functions {
-			byFunction[name] = slices.Concat(f.Warnings, a.controller.PortFailures(f))
+			byFunction[name] = slices.Concat(f.Warnings, a.controller.PortFailures(f), a.triggers.SourceWarnings(name))
 			// Unlike the warnings of other drivers, each of the local supervisor's means that a function cannot start.
 			if a.ReplicasAreLocal {
 				byFunction[name] = append(byFunction[name], f.DriverWarnings...)

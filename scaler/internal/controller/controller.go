@@ -95,6 +95,8 @@ type Triggers interface {
 	// Readings returns the newest values of a function's triggers, in their order, and never
 	// blocks.
 	Readings(now time.Time, function string, rules *function.Scale) []scale.TriggerReading
+	// SourceWarnings says which external sources of a function cannot be read, and never blocks.
+	SourceWarnings(function string) []string
 }
 
 // Options configure a Controller. All are required except MayHaveQueuedCalls and IdleChecker.

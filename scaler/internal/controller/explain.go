@@ -62,7 +62,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*statusview.Explanatio
 		Port:              describePort(f),
 		NotReadyReasons:   notReadyReasons(f, st.lastPublished.unavailableReasons),
 		Problems:          concatNonNil(f.ConfigErrors),
-		Warnings:          concatNonNil(f.Warnings, f.DriverWarnings, d.Warnings),
+		Warnings:          concatNonNil(f.Warnings, f.DriverWarnings, d.Warnings, st.sourceWarnings),
 		Epoch:             t.epoch,
 		Leader:            t.Name,
 		Replicas:          countReplicas(f, st),

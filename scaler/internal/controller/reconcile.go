@@ -52,6 +52,7 @@ type functionState struct {
 	decisionInput    *decide.Function // of the latest pass
 	load             demand.Load      // as the edges have reported it
 	portFailures     []string         // warnings for the ports that edges could not open
+	sourceWarnings   []string         // for the metrics sources that cannot be read
 	wakeErr          error            // why the orchestrator refuses to start the function
 	waitingFor       string           // what a drain or a scale-down waits for, as text for users
 	lastPublished    recordInputs
@@ -210,6 +211,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		if len(fn.Ports) > 0 {
 			st.portFailures = portFailures(fn, listeners())
 		}
+		t.updateSourceWarnings(fn, st)
 		st.wakeErr = wakeErrors[name]
 		input := st.decisionInput // reused, because new inputs would be half of the scaler's garbage
 		wasAsleep := !isNew && input.RequestedReplicas == 0

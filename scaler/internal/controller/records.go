@@ -36,7 +36,7 @@ type recordInputs struct {
 	version           drain.Version
 	// unavailableReasons explain to users why no replica takes calls.
 	unavailableReasons     []string
-	portFailures           []string
+	warnings               []string
 	blockingPausedFunction string
 	blockingStop           decide.UserStop
 	groupHolder            string
@@ -90,7 +90,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		draining:           draining,
 		orders:             st.drainOrders(f),
 		unavailableReasons: st.unavailableReasons(f),
-		portFailures:       st.portFailures,
+		warnings:           slices.Concat(st.portFailures, st.sourceWarnings),
 		groupHolder:        st.turn.Holder,
 		stopNotices:        st.cuts.retainNotices(draining),
 		promptWakes:        st.promptWakes,
@@ -107,7 +107,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
 		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus && st.lastPublished.groupHolder == inputs.groupHolder &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
-		slices.Equal(st.lastPublished.portFailures, inputs.portFailures) &&
+		slices.Equal(st.lastPublished.warnings, inputs.warnings) &&
 		maps.Equal(st.lastPublished.orders, inputs.orders) && maps.Equal(st.lastPublished.stopNotices, inputs.stopNotices) &&
 		st.lastPublished.promptWakes == inputs.promptWakes && st.lastPublished.yieldsGroup == inputs.yieldsGroup &&
 		st.lastPublished.longestDrain == inputs.longestDrain && st.lastPublished.blockingStop == inputs.blockingStop &&
@@ -141,7 +141,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	newRecord.ReasonCode = string(inputs.reasonCode)
 	newRecord.Idle = inputs.reasonCode == function.CodeIdle
 	newRecord.LastFailedStart = inputs.failedStart
-	newRecord.Warnings = slices.Concat(inputs.portFailures, t.idleCheckWarnings(f), f.Warnings)
+	newRecord.Warnings = slices.Concat(inputs.warnings, t.idleCheckWarnings(f), f.Warnings)
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.OperatorStop = inputs.operatorStop
 	newRecord.YieldsGroup = inputs.yieldsGroup

@@ -2,11 +2,13 @@ package controller
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
@@ -55,6 +57,18 @@ func (t *leaderTerm) prepareScalingInputs(
 			OldestQueuedAge:    oldestQueuedAge,
 		},
 	}
+}
+
+// updateSourceWarnings notes which metrics sources of f cannot be read, whether it is awake or asleep.
+func (t *leaderTerm) updateSourceWarnings(f *workload.Function, st *functionState) {
+	var warnings []string
+	if rules := f.Spec.Scale; rules != nil && len(rules.Sources) > 0 {
+		warnings = t.Triggers.SourceWarnings(f.Name)
+	}
+	if len(warnings) > len(st.sourceWarnings) {
+		t.Log.Warn("cannot read a metrics source", "fn", f.Name, "reason", strings.Join(warnings, "; "))
+	}
+	st.sourceWarnings = warnings
 }
 
 // updateTimeAtReplicaMax updates and returns the total time in this term for which the function has wanted more than

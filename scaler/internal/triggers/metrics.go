@@ -301,6 +301,25 @@ func (m *functionMetrics) evaluateTriggers(
 	return readings
 }
 
+// sourceWarnings says which external sources cannot be read, or give a trigger no value. readings are those of the
+// latest evaluation.
+func (m *functionMetrics) sourceWarnings(readings []scale.TriggerReading) (warnings []string) {
+	const impact = "; until that is corrected, the trigger neither wakes the function nor lets it scale down"
+	for _, r := range readings {
+		source, job := r.Trigger.Source, m.jobs[r.Trigger.Source]
+		switch {
+		case source == "":
+		case job != nil && job.scrapeProblem != "":
+			warnings = append(warnings, job.scrapeProblem+"; check its Url in SlimFaas/Scale, and that its server runs"+impact)
+		case r.UnknownReason != "" && r.IncompleteReason == "": // otherwise its range has yet to fill
+			warnings = append(warnings, fmt.Sprintf("the query %s on the source %s has no value: %s%s",
+				r.Trigger.Query, source, r.UnknownReason, impact))
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
+}
+
 // replicaEndpoints returns the metrics endpoints of a function's ready replicas, according to its
 // prometheus.io annotations. If there are none, noEndpointsReason says why. useReplicaPort selects each
 // replica's own port instead of the annotated one, for replicas that are processes on one machine.

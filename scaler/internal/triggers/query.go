@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -50,6 +51,9 @@ var (
 type query struct {
 	text      string
 	selectors [][]*labels.Matcher
+	// operandQueries all have a value if an empty result only means that the outermost comparison is false. It is nil if
+	// there is no such comparison.
+	operandQueries []string
 	// maxRange is how far back it reads, or 0 if it reads only the latest values.
 	maxRange time.Duration
 	// needsScrape is true if it reads more than the built-in series.
@@ -98,8 +102,30 @@ func compileQuery(text, function, namespace string) (*query, error) {
 		return nil, fmt.Errorf("the query's range is %s, but the maximum is %s",
 			userinput.FormatDuration(q.maxRange), userinput.FormatDuration(maxQueryRange))
 	}
+	q.operandQueries = operandQueries(expr)
 	q.text = reduceToNumber(expr).String()
 	return q, nil
+}
+
+// operandQueries returns, for a comparison that filters, a query for each operand, and one that has a value if their
+// series match.
+func operandQueries(expr parser.Expr) (texts []string) {
+	if paren, ok := expr.(*parser.ParenExpr); ok {
+		return operandQueries(paren.Expr)
+	}
+	comparison, ok := expr.(*parser.BinaryExpr)
+	if !ok || !comparison.Op.IsComparisonOperator() || comparison.ReturnBool {
+		return nil
+	}
+	unfiltered := *comparison
+	unfiltered.ReturnBool = true
+	for _, part := range []parser.Expr{comparison.LHS, comparison.RHS, &unfiltered} {
+		if part.Type() == parser.ValueTypeVector {
+			part = &parser.AggregateExpr{Op: parser.SUM, Expr: part}
+		}
+		texts = append(texts, part.String())
+	}
+	return texts
 }
 
 // computesDuration reports whether a node has an expression in place of a duration, as in m[30s*2]. Prometheus
@@ -178,13 +204,33 @@ var errNoData = errors.New("the query returned no data")
 
 var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", queryTimeout)
 
-// evaluate returns the query's value at now.
+// evaluate returns the query's value at now. A comparison that is false has the value 0.
 func (q *query) evaluate(
 	ctx context.Context, stores storeSet, interval time.Duration, now time.Time,
 ) (float64, error) {
 	defer stores.lock()()
+	value, err := evaluateText(ctx, q.text, stores, interval, now)
+	if !errors.Is(err, errNoData) || q.operandQueries == nil {
+		return value, err
+	}
+	for _, text := range q.operandQueries {
+		operand, err := evaluateText(ctx, text, stores, interval, now)
+		if err != nil {
+			return 0, err
+		}
+		if math.IsNaN(operand) {
+			return 0, errNoData
+		}
+	}
+	return 0, nil
+}
+
+// evaluateText returns the value of a query that yields at most one number. The caller has locked the stores.
+func evaluateText(
+	ctx context.Context, text string, stores storeSet, interval time.Duration, now time.Time,
+) (float64, error) {
 	instantQuery, err := sharedEngine().NewInstantQuery(ctx, stores,
-		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval, nil), q.text, now)
+		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval, nil), text, now)
 	if err != nil {
 		return 0, err
 	}

@@ -160,6 +160,40 @@ func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 	}
 }
 
+func TestFalseComparisonIsZeroOnlyIfItsOperandsHaveValues(t *testing.T) {
+	t.Parallel()
+	unknown := math.NaN()
+	for text, want := range map[string]float64{
+		`sum(lag) > 1`:                3,
+		`sum(lag) > 5`:                0,
+		`((5 < lag))`:                 0,
+		`sum(lag) > sum(limit)`:       0,
+		`lag > on() group_left limit`: 0,
+		`sum(missing) > 5`:            unknown,
+		`sum(lag) > sum(missing)`:     unknown,
+		`sum(lag) > scalar(missing)`:  unknown,
+		`lag > limit`:                 unknown, // their labels differ
+		`sum(lag) * 0 / 0 > 5`:        unknown,
+		`sum(lag) and sum(missing)`:   unknown,
+		`sum(lag > 5)`:                unknown,
+	} {
+		synctest.Test(t, func(t *testing.T) { // queryTimeout must not expire
+			q, err := compileQuery(text, "shop", "default")
+			if err != nil {
+				t.Fatal(err)
+			}
+			stores := storeSet{storeOf(t, `lag{topic="a"} 100:3`, `limit{kind="soft"} 100:10`)}
+			got, err := q.evaluate(t.Context(), stores, 10*time.Second, time.Unix(100, 0))
+			if math.IsNaN(want) && !errors.Is(err, errNoData) {
+				t.Errorf("%s = %v, %v, want no data", text, got, err)
+			}
+			if !math.IsNaN(want) && (err != nil || got != want) {
+				t.Errorf("%s = %v, %v, want %v", text, got, err, want)
+			}
+		})
+	}
+}
+
 // These queries are also rejected by SlimFaas for .NET. Valid PromQL that it rejects is accepted here.
 func TestInvalidQueryErrors(t *testing.T) {
 	t.Parallel()

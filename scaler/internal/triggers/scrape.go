@@ -214,11 +214,9 @@ func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 			return nil, newScrapeError("response_too_large", "it has a line of more than %d bytes", maxLineBytes)
 		case totalBytes > maxBodyBytes:
 			return nil, newScrapeError("response_too_large", "the response is larger than %d bytes", maxBodyBytes)
-		case errors.Is(err, io.EOF) && len(line) > 0:
-			return nil, newScrapeError("parse", "the response ends in the middle of a line")
-		case errors.Is(err, io.EOF):
+		case errors.Is(err, io.EOF) && len(line) == 0:
 			return selectedLines, nil
-		case err != nil:
+		case err != nil && !errors.Is(err, io.EOF): // the last line needs no newline, because HTTP reports a cut body
 			return nil, err
 		case line[0] == '#', line[0] == '\n':
 			continue

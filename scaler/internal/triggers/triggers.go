@@ -100,6 +100,7 @@ type trackedFunction struct {
 	lastScrapeWasSlow bool             // also owned by refreshFunction
 	readings          []scale.TriggerReading
 	readingsExpireAt  time.Time
+	sourceWarnings    []string        // never changed in place
 	snapshot          metricsSnapshot // as of the last refresh
 }
 
@@ -289,6 +290,7 @@ func (t *Triggers) storeReadings(
 	f.nextRefreshAt = nextRefreshAt
 	f.readingsExpireAt = staleAt
 	f.snapshot = f.metrics.snapshot()
+	f.sourceWarnings = f.metrics.sourceWarnings(readings)
 	if current := t.lastWorkloads.Functions[name]; current != nil && needsTriggers(current) {
 		return true
 	}
@@ -307,6 +309,16 @@ func (t *Triggers) ScrapeStats() map[string]ScrapeStats {
 		}
 	}
 	return stats
+}
+
+// SourceWarnings says which external sources of a function could not be read at its last refresh.
+func (t *Triggers) SourceWarnings(name string) []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.functions[name]; f != nil {
+		return f.sourceWarnings
+	}
+	return nil
 }
 
 // Readings returns the latest values of a function's triggers, in the order they are configured.

@@ -219,6 +219,30 @@ func TestBuiltinQueueMetricTrigger(t *testing.T) {
 	})
 }
 
+func TestUnreadableSourceOfSleepingFunctionIsReported(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		fx := newFixture(t, true)
+		withoutNewline, failing := startServer(t, respondWith("lag 3")), startServer(t, http.NotFound)
+		for name, c := range map[string]struct{ address, query, want string }{
+			"quiet":    {withoutNewline, "sum(lag) > 5", ""},
+			"new":      {withoutNewline, "rate(lag[1m])", ""},
+			"misspelt": {withoutNewline, "sum(lga) > 5", "on the source kafka has no value"},
+			"failing":  {failing, "sum(lag)", "cannot scrape the source kafka: it responded with 404"},
+			"masked":   {failing, "sum(lag) or vector(0)", "cannot scrape the source kafka"},
+		} {
+			fx.setFunction(name, `{`+scrapeEverySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+
+				c.address+`/x"}],"Triggers":[{"Query":"`+c.query+`","Threshold":10,"Source":"kafka"}]}`, 0)
+			fx.waitForReading(name, "it is scraped", func(r scale.TriggerReading) bool {
+				return !strings.Contains(r.UnknownReason, "yet")
+			})
+			got := strings.Join(fx.triggers.SourceWarnings(name), "\n")
+			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+				t.Errorf("%s: warnings = %q, want %q", name, got, c.want)
+			}
+		}
+	})
+}
+
 func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		fx := newFixture(t, true)
@@ -266,8 +290,11 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 			"a line of more than 65536 bytes"},
 		"a redirect": {http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, "m",
 			"redirects are not followed"},
-		"a truncated response": {respondWith("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
-		"nonsense":             {respondWith("m one\n"), "m", "cannot be parsed"},
+		"a truncated response": {func(rw http.ResponseWriter, _ *http.Request) {
+			rw.Header().Set("Content-Length", "100")
+			fmt.Fprint(rw, "m 1\nm{a=\"b\"} 1")
+		}, "m", "unexpected EOF"},
+		"nonsense": {respondWith("m one\n"), "m", "cannot be parsed"},
 		"too many series": {func(rw http.ResponseWriter, _ *http.Request) {
 			writeSeries(rw, 10_001)
 		}, "m", "more than 10000 of its series"},
