@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/install"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // The command of a function under `slimfaas up` is `docker run`, and its container does not end with the client.
@@ -49,4 +50,26 @@ functions:
 			}
 		})
 	}
+}
+
+// Docker accepts connections at once, and holds them while the container's network comes up.
+func TestLocalContainerGetsNoCallBeforeItListens(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	dir := t.TempDir()
+	manifest := fmt.Sprintf(`
+functions:
+  model:
+    command: %s run --rm --pull never -e START_DELAY_MS=3000 -p 127.0.0.1:{port}:8080 %s
+    health: {tcp: true}
+`, cmp.Or(os.Getenv("ENGINE"), "docker"), demoImage)
+	if err := os.WriteFile(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifest), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	up := install.Machine{}.Up(t, dir)
+	for range 3 {
+		up.Get("/hello/you", "you")
+		up.Sleep()
+	}
+	up.CtrlC()
 }

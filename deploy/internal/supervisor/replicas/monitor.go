@@ -68,7 +68,8 @@ type monitor struct {
 	// servesDirectlyByPort caches whether the function itself accepts the connections on a port. The
 	// alternative is a forwarder, such as a container engine, which accepts them even before the function
 	// listens.
-	servesDirectlyByPort map[int]bool
+	servesDirectlyByPort  map[int]bool
+	firstForwarderProbeAt time.Time // see newForwarderProbe
 	// pendingProbes holds the open requests for the default path, by port.
 	pendingProbes map[int]*pendingProbe
 }
@@ -360,7 +361,8 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	switch usedDefaultPath := h.usesDefaultPath; {
 	case h.tryFallBackToTCP(now, err):
 		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)
-		if !h.wasEverReady {
+		// Behind a forwarder, only a response proves that the server is up, so each start asks again.
+		if !h.wasEverReady && (m.listeners == nil || m.servesDirectly(m.port)) {
 			m.rememberHealthPath(healthPathAbsent)
 		}
 		err = nil

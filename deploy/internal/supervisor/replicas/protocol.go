@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
 	"github.com/slimfaas/slimfaas/shared/util/sockowner"
@@ -20,7 +22,11 @@ const (
 	// minConnectionLifetime is how long a connection to a port forwarder must stay open to show that the
 	// function behind it listens. A forwarder closes the connection if it cannot reach its target.
 	minConnectionLifetime = 250 * time.Millisecond
+	// maxForwarderDialTime is how long a start waits for isDockerProxyDialing, which another program can also cause.
+	maxForwarderDialTime = 5 * time.Second
 )
+
+var errForwarderDialing = errors.New("the network of its container is not up yet")
 
 // protocolEvidence collects evidence on whether one port speaks HTTP/1. Callers pass in the current time.
 //
@@ -122,13 +128,48 @@ func isForwarder(program string) bool {
 }
 
 // needsForwarderProbe reports whether a plain TCP readiness check would be unreliable, because the port
-// belongs to a port forwarder, which accepts connections before the function listens. It applies only if the
-// manifest configures no health check (fn.Guessed), and the monitor has fallen back from the default path,
-// /health, to TCP.
+// belongs to a port forwarder, which accepts connections before the function listens.
 func (m *monitor) needsForwarderProbe() bool {
-	return m.workload.fn.Guessed && !m.health.usesDefaultPath && !m.health.wasEverReady && m.listeners != nil &&
-		m.port != 0 &&
-		!m.servesDirectly(m.port)
+	h := m.health
+	onlyConnects := h.check.Path == "" && h.check.Port == 0 && !h.check.None
+	return onlyConnects && !h.wasEverReady && m.listeners != nil && m.port != 0 && !m.servesDirectly(m.port)
+}
+
+// newForwarderProbe returns a probe that succeeds if the forwarder keeps a connection open, and not just because it is
+// still trying to reach the function.
+func (m *monitor) newForwarderProbe(now time.Time, host string, port int) func(context.Context) error {
+	if m.firstForwarderProbeAt.IsZero() {
+		m.firstForwarderProbeAt = now
+	}
+	mayBeDialing := now.Sub(m.firstForwarderProbeAt) < maxForwarderDialTime
+	return func(ctx context.Context) error {
+		if err := prober.ProbeIdleConnection(ctx, host, port, minConnectionLifetime); err != nil || !mayBeDialing {
+			return err
+		}
+		if isDockerProxyDialing() {
+			return errForwarderDialing
+		}
+		// Its dial may have been refused a moment ago. The next refusal would come at once.
+		return prober.ProbeIdleConnection(ctx, host, port, earlyStartupProbeInterval)
+	}
+}
+
+// isDockerProxyDialing reports whether a process of root has an unanswered dial to a private address. docker-proxy has
+// one for 1 to 3 s while a container's network comes up. The result is false on systems other than Linux.
+func isDockerProxyDialing() bool {
+	const stateSynSent = 2
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return false
+	}
+	//nolint:staticcheck // it is read a few times for each start, which does not justify netlink
+	table, _ := fs.NetTCP() // a missing table has no sockets
+	for _, row := range table {
+		if row.St == stateSynSent && row.UID == 0 && row.RemAddr.IsPrivate() {
+			return true
+		}
+	}
+	return false
 }
 
 // newProbe returns a function that runs the next health check against an address. It may be called from
@@ -138,10 +179,7 @@ func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Co
 		return m.newCommandProbe(now, port)
 	}
 	if m.needsForwarderProbe() {
-		// The probe succeeds if the forwarder keeps the connection open for minConnectionLifetime.
-		return func(ctx context.Context) error {
-			return prober.ProbeIdleConnection(ctx, host, port, minConnectionLifetime)
-		}
+		return m.newForwarderProbe(now, host, port)
 	}
 	check := m.health.nextCheck(now)
 	if m.health.usesDefaultPath && check.Path != "" {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -354,6 +355,37 @@ func TestForwarderIsNotReadyWhileItClosesConnections(t *testing.T) {
 		fixture.waitFor("ready", exactlyReady("0"))
 		if !greeted.Load() {
 			t.Errorf("ready within %v, before the application listened", closingPeriod)
+		}
+		_ = engine.Close()
+		fixture.sleepAndWake()
+	}
+}
+
+// A container engine may also hold connections while the application does not listen.
+func TestEveryStartBehindAForwarderWaitsForAResponse(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	port, started := reservePort(t), filepath.Join(t.TempDir(), "started")
+	fixture := startWithoutHealthCheck(t, []string{"sh", "-c", "touch " + started + "; exec sleep 1000"}, func(
+		f *manifest.Function,
+	) {
+		f.Spec.Port = port
+	})
+	for start := range 2 {
+		testkit.Eventually(t, 10*time.Second, "the process runs", func() bool { return os.Remove(started) == nil })
+		listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var hasResponded atomic.Bool
+		engine := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			hasResponded.Store(true)
+			http.NotFound(w, r)
+		})}
+		go func() { _ = engine.Serve(listener) }()
+		fixture.waitFor("ready", exactlyReady("0"))
+		if !hasResponded.Load() {
+			t.Errorf("start %d was ready without a request, want it to wait for a response", start+1)
 		}
 		_ = engine.Close()
 		fixture.sleepAndWake()
