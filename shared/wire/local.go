@@ -78,6 +78,8 @@ type LocalWorkload struct {
 	RememberedDependsOn []string `json:"rememberedDependsOn,omitempty"`
 	// Unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	Unreachable string `json:"unreachable,omitempty"`
+	// MissingPath is a bind source without which it is not started. It is among Problems too, but any caller may see it.
+	MissingPath string `json:"missingPath,omitempty"`
 	// SharesAddress is set if its replicas use another container's address. See LocalReplica.SharedHost.
 	SharesAddress bool `json:"sharesAddress,omitempty"`
 	// NoScaleDown says why the agent refuses to lower the replica count.

@@ -6813,6 +6813,9 @@ type FunctionRecord struct {
 	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	// unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	Unreachable string `protobuf:"bytes,120,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// missing_path is a bind source without which the function is not started. It is among its problems too, but any
+	// caller may see it.
+	MissingPath string `protobuf:"bytes,122,opt,name=missing_path,json=missingPath,proto3" json:"missing_path,omitempty"`
 	// ambiguous_names are the DNS names that the function's Compose project shares with another one.
 	AmbiguousNames []*AmbiguousName `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"`
 	// awaited lists the dependencies that are not ready. Calls wait for them regardless of the function's own replicas,
@@ -7003,6 +7006,13 @@ func (x *FunctionRecord) GetObstacles() []string {
 func (x *FunctionRecord) GetUnreachable() string {
 	if x != nil {
 		return x.Unreachable
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetMissingPath() string {
+	if x != nil {
+		return x.MissingPath
 	}
 	return ""
 }
@@ -12005,7 +12015,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x8c\r\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xaf\r\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12020,7 +12030,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\tR\x06reason\x126\n" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12 \n" +
-	"\vunreachable\x18x \x01(\tR\vunreachable\x12C\n" +
+	"\vunreachable\x18x \x01(\tR\vunreachable\x12!\n" +
+	"\fmissing_path\x18z \x01(\tR\vmissingPath\x12C\n" +
 	"\x0fambiguous_names\x18y \x03(\v2\x1a.slimfaas.v1.AmbiguousNameR\x0eambiguousNames\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +

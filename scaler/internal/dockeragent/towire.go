@@ -30,6 +30,9 @@ func (w *workload) toWire() wire.LocalWorkload {
 		state.Namespace = primary.namespace
 		state.Image = primary.image
 		state.ConfigID = primary.state.ID
+		if w.lacksPath() && !primary.missing.IsProjectDir {
+			state.MissingPath = primary.missing.Path
+		}
 		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
 		w.closeIfAccessRulesConflict(primary, &state)
 	}

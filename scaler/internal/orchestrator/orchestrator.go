@@ -138,6 +138,7 @@ type Workload struct {
 	SetupErrors []string
 	// UnreachableReason says why edges cannot call the replicas, or is empty. The workload is scaled anyway.
 	UnreachableReason string
+	MissingPath       string // see wire.LocalWorkload
 	// BusyReason describes work that only the driver can see and that keeps the workload awake, or is empty.
 	BusyReason string
 	// DeploymentReason says why a deployment needs the workload to stay awake, or is empty.

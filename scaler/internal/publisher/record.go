@@ -41,6 +41,7 @@ func BuildRecord(
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
 		Unreachable:           f.UnreachableReason,
+		MissingPath:           f.MissingPath,
 		NamespacePods:         BuildIdentity(f.NamespacePods),
 		AssignsPorts:          true,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),

@@ -268,6 +268,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 		Replicas:          make([]orchestrator.Replica, 0, len(src.Replicas)),
 
 		UnreachableReason:   src.Unreachable,
+		MissingPath:         src.MissingPath,
 		NoScaleDownReason:   src.NoScaleDown,
 		BusyReason:          src.Busy,
 		DeploymentReason:    src.NeededByDeployment,
