@@ -108,8 +108,7 @@ func idsOf(containers []container.Summary) (ids []string) {
 // hasRetryLeft reports whether the run in a container is known not to be in its last attempt.
 func (cl *cleaner) hasRetryLeft(ctx context.Context, id string) bool {
 	c, err := cl.engine.InspectContainer(ctx, id)
-	return err == nil && c != nil && c.HostConfig.RestartPolicy.IsOnFailure() &&
-		c.RestartCount < c.HostConfig.RestartPolicy.MaximumRetryCount
+	return err == nil && c != nil && runs.HasRetryLeft(c)
 }
 
 // hasExited reports whether a run's container has exited. Such a container is kept unless its result has been

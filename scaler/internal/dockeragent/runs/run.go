@@ -183,6 +183,13 @@ func (r *Manager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay
 		return 0, false
 	}
 	state = r.failIfStopped(state, ctr)
+	// The engine may be shutting down, and would stop the next attempt too.
+	if delay := time.Until(time.UnixMilli(state.EndedUnixMs).Add(engine.ShutdownWindow)); state.Interrupted &&
+		HasRetryLeft(ctr) && delay > 0 {
+		state.State, state.Interrupted, state.EndedUnixMs = wire.LocalRunRetrying, false, 0
+		r.publishRun(tracked, state)
+		return delay, false
+	}
 	state.Output = r.readOutput(ctx, ctr)
 	if ctx.Err() != nil {
 		return 0, false

@@ -73,8 +73,8 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 		run.Detail = fmt.Sprintf("%s; attempt %d, will be retried", describeExit(state), run.Attempts)
 		return run, 0
 	}
-	deadline, policy := runDeadline(c), c.HostConfig.RestartPolicy
-	retriesLeft := state.ExitCode != 0 && policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
+	deadline := runDeadline(c)
+	retriesLeft := state.ExitCode != 0 && HasRetryLeft(c)
 	if !deadline.IsZero() && (!finishedAt.Before(deadline) || (retriesLeft && !time.Now().Before(deadline))) {
 		run.State, run.EndedUnixMs = wire.LocalRunFailed, finishedAt.UnixMilli()
 		run.Detail = job.ReasonDeadlineExceeded + "; " + describeExit(state)
@@ -95,6 +95,12 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	}
 	run.State, run.EndedUnixMs = wire.LocalRunFailed, finishedAt.UnixMilli()
 	return run, 0
+}
+
+// HasRetryLeft reports whether the run in a container is not in its last attempt.
+func HasRetryLeft(c *container.InspectResponse) bool {
+	policy := c.HostConfig.RestartPolicy
+	return policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
 }
 
 // describeExit describes how an attempt ended, in the same words as SlimFaas uses for local processes.
