@@ -27,6 +27,8 @@ const (
 	// SlimFaas job), so that other installations in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
 	labelRunID        = "slimfaas.io/run" // the run's id in the queue
+	// labelFailsIfStopped marks a Job whose success does not count if its pod was deleted before it exited.
+	labelFailsIfStopped = "slimfaas.io/fails-if-stopped"
 )
 
 // extraJobTTL is added to a Job's ttlSecondsAfterFinished. The scaler normally deletes a finished Job itself, so
@@ -47,6 +49,7 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 		BackoffLimit:            intPointer(template.BackoffLimit),
 		TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
 		RestartPolicy:           job.RestartPolicy(template.Template.Spec.RestartPolicy),
+		Source:                  job.SourceCronJob,
 	}
 	// A deadline outside the supported range stays in the template, so it still applies to runs.
 	if deadline := template.ActiveDeadlineSeconds; deadline != nil && *deadline > 0 &&
@@ -56,7 +59,13 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
 		mainContainer := &template.Template.Spec.Containers[0]
 		base.Image, base.Resources = mainContainer.Image, resourcesFromKube(mainContainer.Resources)
-		base.ArgsChooseProgram = len(mainContainer.Args) > 0 && len(mainContainer.Command) == 0
+		if own := template.Template.Spec.Resources; base.Resources == nil && own != nil && resourcesFromKube(*own) != nil {
+			base.Resources = &job.Resources{} // the pod has its own, so the container gets no defaults
+		}
+		if len(mainContainer.Command) == 0 {
+			base.Entrypoint = job.EntrypointUnknown
+			base.ArgsChooseProgram = len(mainContainer.Args) > 0
+		}
 		for i := range mainContainer.Env {
 			base.Environments = append(base.Environments, variableFromKube(&mainContainer.Env[i]))
 		}
@@ -152,8 +161,9 @@ func buildJob(
 	// The TTL was validated against job.MaxTTLSeconds, so the sum fits in an int32.
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	if kubeJob.Spec.PodReplacementPolicy == nil {
-		// With the default of Kubernetes, two pods could overlap, and a run that ends within its grace period would repeat.
+		// With the default of Kubernetes, two pods could overlap. With this policy, it takes a stopped pod's 0 for success.
 		kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
+		kubeJob.Labels[labelFailsIfStopped] = "true"
 	}
 	if deadline := c.Deadline(run); deadline > 0 {
 		kubeJob.Spec.ActiveDeadlineSeconds = new(int64(deadline / time.Second))
