@@ -67,6 +67,10 @@ func (h *Handler) writeNoReplicaError(
 		p.Type, p.Title = "urn:slimfaas:broken-function", "Invalid function configuration"
 		p.Detail = f.Name() + " cannot start because its configuration is invalid. " + info.ExplainCommand(f.Name()) +
 			" lists each problem and how to fix it."
+		if path := f.Record().GetMissingPath(); path != "" {
+			p.Detail = f.Name() + " is not started, because the path " + path + " is missing. " +
+				"Its owner can mount the disk, or run `docker compose up -d` to start it without its data."
+		}
 	case errors.Is(err, replica.ErrUnreachable):
 		p = httpapi.UnreachableProblem(f, info)
 	case errors.Is(err, replica.ErrCrashLoop):

@@ -52,7 +52,7 @@ problems:
     action: Check the caller's connection and retry. Send the body without long pauses.
   broken-function:
     statuses: [503]
-    meaning: The function's configuration is invalid, or its container is on no network that SlimFaas can reach.
+    meaning: The function's configuration is invalid, or its container lacks a path that it mounts, or is on no network that SlimFaas can reach.
     action: Run `slimfaas explain FUNCTION`, which names each problem, and correct them.
   caller-limit:
     statuses: [429]
