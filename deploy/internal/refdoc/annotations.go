@@ -57,7 +57,8 @@ func parseFunctionAnnotation(name, value string) (any, error) {
 	if value != "" {
 		annotations[name] = value
 	}
-	if name == function.AnnotationIdleCheck && value != "" { // the other fields are invalid without a path
+	// The other fields are invalid without a path.
+	if name == function.AnnotationIdleCheck && value != "" && !strings.Contains(value, `"path"`) {
 		annotations[name] = strings.Replace(`{"path": "/status", `+value[1:], ", }", "}", 1)
 	}
 	spec, problems := function.Parse("shop", annotations)
