@@ -100,6 +100,34 @@ func TestThrottleLastsWhileCallsWaitAndRisesEachSecond(t *testing.T) {
 	}
 }
 
+func TestFullReplicaMakesFewCallsWaitForItsRetryAfter(t *testing.T) {
+	t.Parallel()
+	fx, edge, _ := newSingleReplica(t, 10, 0)
+	var running *attempt
+	refusals := 0
+	for range 19 { // each call takes 2 s, and more of them arrive
+		for second := range 2 {
+			for _, att := range fx.acceptCalls(edge, 1) {
+				if running == nil {
+					running = att
+					continue
+				}
+				refusals++
+				fx.respondBusy(edge, att, 503, time.Minute)
+			}
+			fx.advanceClock(time.Second, edge)
+			if second == 1 {
+				fx.respond(edge, running, 200)
+				running = nil
+				fx.proposeUntilIdle()
+			}
+		}
+	}
+	if refusals > 2 {
+		t.Errorf("%d calls wait for Retry-After, want at most 2", refusals)
+	}
+}
+
 func TestAnotherCallFollowsRefusalBesideLongCall(t *testing.T) {
 	t.Parallel()
 	fx, edge, ids := newSingleReplica(t, 2, 3)
@@ -120,7 +148,7 @@ func TestRepeatedRefusalsDoNotSlowOtherCalls(t *testing.T) {
 		}
 	}
 	refuseAgain()
-	for range 4 * responsesPerLimitIncrease {
+	for range 4 * responsesPerProbe {
 		id := fx.acceptCall("f")
 		for fx.getCall(id).State != fsm.Succeeded {
 			for _, att := range fx.awaitGrants(edge, 0) {

@@ -35,7 +35,10 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil
 	}
 	q.endIdleThrottles(now)
-	replica, ok := q.pickReplica(&q.dueCalls, now, nil)
+	// A probe is known by its sequence number, which this call does not have yet.
+	replica, ok := q.pickReplica(&q.dueCalls, now, func(name string) bool {
+		return q.throttles[throttleKey{name, false}].wantsProbe(q.slotsByReplica[name], now)
+	})
 	if !ok {
 		return nil
 	}
@@ -45,7 +48,6 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil
 	}
 	q.acquireSlot(replica, 0)
-	q.noteProbe(replica, 0, now)
 	edge.load++
 	pending := &pendingGrant{
 		queuedCall:    queuedCall{id: id},

@@ -16,8 +16,10 @@ const (
 	// minReplicaBackoff is the first interval once a replica has refused its only call, because its previous call may
 	// have been about to end. maxReplicaBackoff is the longest interval between calls that are refused again and again.
 	minReplicaBackoff, maxReplicaBackoff = 50 * time.Millisecond, 9 * time.Second
-	// responsesPerLimitIncrease is the number of non-busy responses that raise a limit by 1 before the next probe does.
-	responsesPerLimitIncrease = 20
+	// maxFullProbeInterval bounds how long Retry-After postpones the next probe of a replica that is full.
+	maxFullProbeInterval = time.Minute
+	// responsesPerProbe is the number of non-busy responses after which a probe is due early.
+	responsesPerProbe = 20
 )
 
 // throttleKey names one of a replica's two throttles. A busy response may be about the replica, or only about the
@@ -109,10 +111,8 @@ func (q *functionQueue) relaxThrottles(replica string, now time.Time) {
 		}
 		t.refusingSince = time.Time{}
 		t.responses++
-		if t.limit == 0 {
+		if t.limit == 0 || t.responses >= responsesPerProbe {
 			t.probeAt = now
-		} else if t.responses >= responsesPerLimitIncrease && t.limit < q.configuredReplicaLimit() {
-			t.setLimit(t.limit+1, maxTime(t.probeAt, now.Add(probeInterval)))
 		}
 	}
 }
@@ -127,11 +127,16 @@ func (q *functionQueue) tightenThrottles(att *attempt, result attemptResult, now
 	if otherCalls == 0 && len(q.refusals) == 1 {
 		return false // one refused call says nothing about an idle replica, and its own delay keeps it waiting
 	}
+	isFull := false
 	if t := q.throttles[key]; t != nil {
 		wasProbe = t.probeSeq == att.Seq
+		isFull = wasProbe && otherCalls > 0 && t.refusingSince.IsZero() // it serves the calls within its limit
 		t.probeSeq = 0
 	}
 	q.tightenThrottle(key, otherCalls, result, now)
+	if t := q.throttles[key]; isFull { // each further probe would make another call wait for the whole Retry-After
+		t.probeAt = maxTime(t.probeAt, now.Add(min(result.clampedRetryAfter(), maxFullProbeInterval)))
+	}
 	if forRefused := (throttleKey{att.Replica, true}); key != forRefused {
 		if t := q.throttles[forRefused]; t != nil {
 			t.setLimit(min(t.limit, otherCalls), t.probeAt) // a stream of new refusals must not postpone its probe
