@@ -137,6 +137,7 @@ type Publisher struct {
 	CredentialsNamespace string    `protobuf:"bytes,3,opt,name=credentials_namespace,json=credentialsNamespace" json:"credentials_namespace,omitempty"`
 	// subscribed_by_annotation is not stored. The leader sets it in a grant, unless an operator subscribed the function.
 	SubscribedByAnnotation bool `protobuf:"varint,4,opt,name=subscribed_by_annotation,json=subscribedByAnnotation" json:"subscribed_by_annotation,omitempty"`
+	Forwarded              bool `protobuf:"varint,5,opt,name=forwarded" json:"forwarded,omitempty"` // a replica has sent it with X-Forwarded-For, so it reaches no path that a rule makes private
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -195,6 +196,13 @@ func (x *Publisher) GetCredentialsNamespace() string {
 func (x *Publisher) GetSubscribedByAnnotation() bool {
 	if x != nil {
 		return x.SubscribedByAnnotation
+	}
+	return false
+}
+
+func (x *Publisher) GetForwarded() bool {
+	if x != nil {
+		return x.Forwarded
 	}
 	return false
 }
@@ -401,12 +409,13 @@ const file_stored_proto_rawDesc = "" +
 	"\aproject\x18\x15 \x01(\tR\aproject\x124\n" +
 	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\x12\x1f\n" +
 	"\vno_callback\x18\x16 \x01(\bR\n" +
-	"noCallback\"\xcd\x01\n" +
+	"noCallback\"\xeb\x01\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
 	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +
 	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\x128\n" +
-	"\x18subscribed_by_annotation\x18\x04 \x01(\bR\x16subscribedByAnnotation\"\x83\x01\n" +
+	"\x18subscribed_by_annotation\x18\x04 \x01(\bR\x16subscribedByAnnotation\x12\x1c\n" +
+	"\tforwarded\x18\x05 \x01(\bR\tforwarded\"\x83\x01\n" +
 	"\fStoredAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12-\n" +
 	"\aheaders\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +

@@ -13,13 +13,13 @@ func hasPrivateRule(spec *function.Specification, path string) bool {
 	return spec.HasUnclearRules || spec.IsExplicitlyPrivate(path)
 }
 
-// ForwardsTo reports whether the principal is a replica or job run that is internal to f, but passes another caller's
-// request on. Its address then opens no path that a rule makes private, and replaces no API key.
+// IsForwarding reports whether the principal is a replica or job run that passes another caller's request on. Its
+// address then opens no path that a rule makes private, and replaces no API key.
 //
 // Only X-Forwarded-For shows that: the edge sets it on every request to a frontend, and proxies pass it on. Other signs
 // of a proxy, such as HTTP/1.0, are also those of a function's own calls.
-func (p *Principal) ForwardsTo(f Function) bool {
-	if !p.hasOwnForwardedFor || p.hasOperatorKey || !p.isInternalTo(f) {
+func (p *Principal) IsForwarding() bool {
+	if !p.hasOwnForwardedFor || p.hasOperatorKey {
 		return false
 	}
 	if p.onStackPort || p.isLocalProcess {
@@ -28,8 +28,11 @@ func (p *Principal) ForwardsTo(f Function) bool {
 	return p.directory != nil && p.directory.OwnerNameOf(p.Addr) != ""
 }
 
+// ForwardsTo reports whether the principal IsForwarding, and is internal to f.
+func (p *Principal) ForwardsTo(f Function) bool { return p.IsForwarding() && p.isInternalTo(f) }
+
 // passesRulesOf reports whether the private paths of f and its SlimFaas/RequireKey do not apply to the principal.
-func (p *Principal) passesRulesOf(f Function) bool { return p.isInternalTo(f) && !p.ForwardsTo(f) }
+func (p *Principal) passesRulesOf(f Function) bool { return p.isInternalTo(f) && !p.IsForwarding() }
 
 // MarkIfRelaying makes ViaProxy true for a replica whose request looks like that of a proxy or a browser, and so may be
 // one of several users'. It grants nothing.

@@ -49,6 +49,9 @@ func prepareRequest(request *wire.StoredRequest, f *replica.Function) (refusal s
 			f.Record().GetProject()
 	}
 	if !storedrequest.PrepareStreamMessage(request, f.Record(), f.Spec()) {
+		if !request.GetPublisher().GetExternal() {
+			return "a function published the message with X-Forwarded-For, and a rule makes its path private"
+		}
 		return "an external caller published the message, and the function is no longer public for it"
 	}
 	storedrequest.LimitToGzip(request)

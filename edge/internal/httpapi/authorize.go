@@ -88,13 +88,18 @@ func recordRefusal(r *http.Request, info *RequestInfo, f *replica.Function, deci
 	case decision == access.DenyOtherAddress:
 		f.RecordOtherAddressRefusal(info.Caller.Addr, info.ReceivedAt)
 	case info.Caller.ForwardsTo(f) && !f.IsTCPOnly():
-		var origin *replica.Function
-		if info.Caller.Addr.IsLoopback() { // the address of a local process does not show its function
-			client, server := httpserver.ConnEnds(r)
-			origin = f.FindOrigin(r.Context(), info.Caller.Addr, sockowner.Conn{Client: client, Server: server})
-		}
-		f.RecordForwardedRefusal(info.Caller.Addr, origin, info.ReceivedAt)
+		info.RecordForwardedRefusal(r, f)
 	}
+}
+
+// RecordForwardedRefusal notes for `slimfaas doctor` that a rule of f refuses a request which its caller forwards.
+func (info *RequestInfo) RecordForwardedRefusal(r *http.Request, f *replica.Function) {
+	var origin *replica.Function
+	if info.Caller.Addr.IsLoopback() { // the address of a local process does not show its function
+		client, server := httpserver.ConnEnds(r)
+		origin = f.FindOrigin(r.Context(), info.Caller.Addr, sockowner.Conn{Client: client, Server: server})
+	}
+	f.RecordForwardedRefusal(info.Caller.Addr, origin, info.ReceivedAt)
 }
 
 // resolveAndDecide applies the policy to the resource that the route names. f is the function to call, wake or report

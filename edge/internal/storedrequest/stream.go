@@ -32,7 +32,7 @@ func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecor
 		stored.Headers = append(stored.Headers, publisher.GetCredentials()...)
 	}
 	if !publisher.GetExternal() {
-		return true
+		return !publisher.GetForwarded() || !spec.IsExplicitlyPrivate(stored.GetPath())
 	}
 	subscription := access.StreamSubscription{
 		Stream:                headerValue(stored, wire.HeaderStreamName),

@@ -33,8 +33,8 @@ func (s *Routes) servePublish(w http.ResponseWriter, r *http.Request, info *http
 		return
 	}
 	s.awaitPublisher(r, info)
-	if !s.checkForwardedMessage(w, r, info) {
-		return
+	if info.Caller.IsForwarding() {
+		s.recordRefusals(r, info)
 	}
 	caller := s.identifyCaller(w, info)
 	if caller == nil {
@@ -75,22 +75,15 @@ func (s *Routes) awaitPublisher(r *http.Request, info *httpapi.RequestInfo) {
 	}
 }
 
-// checkForwardedMessage refuses a message that a replica forwards to a subscriber's private path. A stored message says
-// only that its publisher was internal, so this cannot wait for the delivery.
-func (s *Routes) checkForwardedMessage(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) bool {
-	if r.Header["X-Forwarded-For"] == nil || info.Caller.Kind() != wire.CallerKind_CALLER_KIND_INTERNAL {
-		return true
-	}
+// recordRefusals tells `slimfaas doctor` of the subscribers that will not get a message that a replica forwards.
+func (s *Routes) recordRefusals(r *http.Request, info *httpapi.RequestInfo) {
 	name, _, _ := streams.SplitName(info.Name)
 	for _, f := range s.api.Functions.All() {
 		_, isSubscribed := f.Spec().StreamSubscription(name)
 		if isSubscribed && f.Spec().IsExplicitlyPrivate(info.Subpath) && info.Caller.ForwardsTo(f) {
-			f.RecordForwardedRefusal(info.Caller.Addr, nil, info.ReceivedAt)
-			streams.WriteProblem(w, streams.NotFound())
-			return false
+			info.RecordForwardedRefusal(r, f)
 		}
 	}
-	return true
 }
 
 // dependsOnPublisher reports whether a message might be delivered differently if its publisher were a replica.
@@ -253,6 +246,7 @@ func (s *Routes) newStoredMessage(
 	stored := storedrequest.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
 	storedrequest.KeepOrderingKey(stored, r.Header)
 	stored.Publisher = access.PublisherOf(caller)
+	stored.Publisher.Forwarded = info.Caller.IsForwarding()
 	if !caller.GetInNamespace() && !strings.EqualFold(r.Header.Get(httpapi.HeaderForwardCredentials), "true") {
 		credentials := storedrequest.TakeCredentials(stored)
 		namespace, ok := s.api.Functions.OnlyNamespace()
