@@ -1,7 +1,6 @@
 package function
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -318,12 +317,17 @@ func (a annotationSet) pathPrefix(key, item string) string {
 func (a annotationSet) warnPathPattern(key, path string) {
 	prefix := ""
 	for segment := range strings.SplitAfterSeq(path, "/") {
-		if !isLiteralSegment(strings.ReplaceAll(strings.TrimSuffix(segment, "/"), " ", "%20")) {
-			a.warnPattern(key, path, "write a prefix such as "+abbreviate(cmp.Or(prefix, "/"))+
-				", which covers every path below it")
-			return
+		name := strings.TrimSuffix(segment, "/")
+		if name == ":" || isLiteralSegment(strings.ReplaceAll(name, " ", "%20")) { // Plex has /:/timeline
+			prefix += segment
+			continue
 		}
-		prefix += segment
+		remedy := "write a prefix such as " + abbreviate(prefix) + ", which covers every path below it"
+		if prefix == "" || prefix == "/" { // that would cover the whole application
+			remedy = "list each path, or a directory that contains them"
+		}
+		a.warnPattern(key, path, remedy)
+		return
 	}
 }
 
