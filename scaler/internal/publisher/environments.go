@@ -63,8 +63,8 @@ func (p *Publisher) SetEnvironments(
 	return records
 }
 
-// SetOutsideAddresses updates the record with the results of orchestrator.EnvironmentLister.OutsideAddresses, and returns
-// it if it has changed.
+// SetOutsideAddresses updates the record with the results of orchestrator.EnvironmentLister.OutsideAddresses, and
+// returns it if it has changed.
 func (p *Publisher) SetOutsideAddresses(known, released []string) []*wire.FunctionRecord {
 	if !p.NamespaceRules().AreApart {
 		return nil

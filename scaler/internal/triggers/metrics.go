@@ -304,7 +304,8 @@ func (m *functionMetrics) evaluateTriggers(
 // sourceWarnings says which external sources cannot be read, or give a trigger no value. readings are those of the
 // latest evaluation.
 func (m *functionMetrics) sourceWarnings(readings []scale.TriggerReading) (warnings []string) {
-	const impact = "; until that is corrected, the trigger neither wakes the function nor lets it scale down"
+	const impact = "; meanwhile the trigger neither wakes the function nor lets it scale down"
+	const emptyRemedy = "; if no value means no work, end the query with: or vector(0)"
 	for _, r := range readings {
 		source, job := r.Trigger.Source, m.jobs[r.Trigger.Source]
 		switch {
@@ -313,7 +314,7 @@ func (m *functionMetrics) sourceWarnings(readings []scale.TriggerReading) (warni
 			warnings = append(warnings, job.scrapeProblem+"; check its Url in SlimFaas/Scale, and that its server runs"+impact)
 		case r.UnknownReason != "" && r.IncompleteReason == "": // otherwise its range has yet to fill
 			warnings = append(warnings, fmt.Sprintf("the query %s on the source %s has no value: %s%s",
-				r.Trigger.Query, source, r.UnknownReason, impact))
+				r.Trigger.Query, source, r.UnknownReason, impact+emptyRemedy))
 		}
 	}
 	slices.Sort(warnings)

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -76,7 +77,7 @@ func (s *session) confirmSuccess(run *orchestrator.Run, j *batchv1.Job, pods map
 
 // findMissedStops looks in Events for the stops of pods that have succeeded and gone before the session began, as in a
 // drain of the scalers' own node. A success that cannot be checked does not count.
-func (s *session) findMissedStops(ctx context.Context) {
+func (s *session) findMissedStops(ctx context.Context, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	s.mu.Lock()
@@ -90,6 +91,9 @@ func (s *session) findMissedStops(ctx context.Context) {
 			Kind:      kindJob,
 			Name:      j.Name,
 		})
+		if err != nil {
+			log.Warn("cannot read whether a run's pod was stopped, so its attempt counts as failed", "run", j.Name, "err", err)
+		}
 		if wasKilled || err != nil {
 			s.mu.Lock()
 			s.recordStop(j.Name, stoppedPod{jobUID: j.UID})

@@ -189,7 +189,7 @@ func (r *Runner) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		}
 		return false, fmt.Errorf("list jobs: timed out after %s", apiclient.SyncTimeout)
 	}
-	s.findMissedStops(ctx)
+	s.findMissedStops(ctx, r.log)
 	s.publishSnapshot()
 	defer s.stopPublishing()
 	wg.Go(func() { s.pollPendingRuns(ctx) })
