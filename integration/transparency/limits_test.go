@@ -63,7 +63,7 @@ var limits = map[string]limit{
 	"EDGE_PARKED_TOTAL":                    {probe: in(asleep, overlapping), protection: "capacity", lowered: 20},
 	"replica.warmupResponses":              {probe: in(justWoken, simultaneous)},
 	"replica.warmupDuration":               {probe: in(justWoken, lateResponse)},
-	"synccall.startupGracePeriod":          {probe: in(justWoken, lateResponse)},
+	"replica.StartupGracePeriod":           {probe: in(justWoken, lateResponse)},
 
 	// The replica's connection.
 	"upstream.idleConnTimeout":       {probe: idleConnection},
