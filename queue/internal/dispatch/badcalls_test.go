@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -105,9 +106,9 @@ func TestFullReplicaMakesFewCallsWaitForItsRetryAfter(t *testing.T) {
 	fx, edge, _ := newSingleReplica(t, 10, 0)
 	var running *attempt
 	refusals := 0
-	for range 19 { // each call takes 2 s, and more of them arrive
+	for range 39 { // each call takes 2 s, and more of them arrive
 		for second := range 2 {
-			for _, att := range fx.acceptCalls(edge, 1) {
+			for _, att := range slices.Backward(fx.acceptCalls(edge, 1)) { // a probe may overtake the call before it
 				if running == nil {
 					running = att
 					continue
@@ -123,8 +124,8 @@ func TestFullReplicaMakesFewCallsWaitForItsRetryAfter(t *testing.T) {
 			}
 		}
 	}
-	if refusals > 2 {
-		t.Errorf("%d calls wait for Retry-After, want at most 2", refusals)
+	if refusals > 4 {
+		t.Errorf("%d calls wait for Retry-After, want at most 4", refusals)
 	}
 }
 

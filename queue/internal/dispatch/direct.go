@@ -35,10 +35,7 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil
 	}
 	q.endIdleThrottles(now)
-	// A probe is known by its sequence number, which this call does not have yet.
-	replica, ok := q.pickReplica(&q.dueCalls, now, func(name string) bool {
-		return q.throttles[throttleKey{name, false}].wantsProbe(q.slotsByReplica[name], now)
-	})
+	replica, ok := q.pickReplica(&q.dueCalls, now, nil)
 	if !ok {
 		return nil
 	}
@@ -48,6 +45,7 @@ func (a *assigner) tryReserveDirectGrant(
 		return nil
 	}
 	q.acquireSlot(replica, 0)
+	q.noteProbe(replica, 0, now)
 	edge.load++
 	pending := &pendingGrant{
 		queuedCall:    queuedCall{id: id},

@@ -297,18 +297,3 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	}
 	fx.wantSlotsReleased("f", edge)
 }
-
-func TestProbeOfThrottledReplicaIsNoDirectGrant(t *testing.T) {
-	t.Parallel()
-	fx, edge, _ := newSingleReplica(t, 10, 2)
-	fx.respondBusy(edge, fx.awaitGrants(edge, 0)[1], 503, time.Minute)
-	fx.proposeUntilIdle()
-	fx.advanceClock(probeInterval, edge)
-	id, reserved, _ := fx.acceptWithDirectGrant("f", edge)
-	if reserved != nil {
-		t.Fatal("the probe is granted directly, want it to go through the queue")
-	}
-	if att := fx.awaitGrants(edge, 0)[0]; att.ID != id || fx.assigner.queues["f"].throttles[throttleKey{"f-0", false}].probeSeq != att.Seq {
-		t.Errorf("the attempt of %s is not known as the probe, want that of %s to be", att.ID, id)
-	}
-}

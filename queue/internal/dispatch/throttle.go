@@ -36,7 +36,7 @@ type throttleKey struct {
 type throttle struct {
 	limit         int
 	probeAt       time.Time
-	probeSeq      uint64    // the call of the last probe beside running calls
+	isProbing     bool      // a probe has started beside running calls, and no response has followed
 	responses     int       // non-busy responses since limit last changed
 	refusingSince time.Time // the first busy response since the last other one, or zero
 	neededAt      time.Time // when a call was last refused or had to wait
@@ -76,9 +76,7 @@ func (q *functionQueue) noteProbe(replica string, seq uint64, now time.Time) {
 	if t == nil || usedSlots <= t.limit {
 		return
 	}
-	if usedSlots > 1 {
-		t.probeSeq = seq
-	}
+	t.isProbing = usedSlots > 1
 	t.setLimit(usedSlots, now.Add(probeInterval))
 }
 
@@ -110,6 +108,7 @@ func (q *functionQueue) relaxThrottles(replica string, now time.Time) {
 			continue
 		}
 		t.refusingSince = time.Time{}
+		t.isProbing = false
 		t.responses++
 		if t.limit == 0 || t.responses >= responsesPerProbe {
 			t.probeAt = now
@@ -129,9 +128,9 @@ func (q *functionQueue) tightenThrottles(att *attempt, result attemptResult, now
 	}
 	isFull := false
 	if t := q.throttles[key]; t != nil {
-		wasProbe = t.probeSeq == att.Seq
+		wasProbe = t.isProbing // of two calls that start together, the replica may refuse either
 		isFull = wasProbe && otherCalls > 0 && t.refusingSince.IsZero() // it serves the calls within its limit
-		t.probeSeq = 0
+		t.isProbing = false
 	}
 	q.tightenThrottle(key, otherCalls, result, now)
 	if t := q.throttles[key]; isFull { // each further probe would make another call wait for the whole Retry-After
