@@ -166,7 +166,7 @@ func (r *Restart) followReplicas(in Input) {
 		old := slices.IndexFunc(r.oldReplicas, func(id drain.Victim) bool {
 			return id.Name == replica.Name && !r.askedToStop[id]
 		})
-		if in.Drain != nil && old >= 0 && !replica.IsReady {
+		if r.isReplacing && in.Drain != nil && old >= 0 && !replica.IsReady {
 			r.oldReplicas[old] = replica.Victim
 			r.earlierCrashes[replica.Victim] = replica.CrashCount
 		}

@@ -74,3 +74,25 @@ func TestStepLeavesThePreviousStateAlone(t *testing.T) {
 		t.Errorf("the previous state has become %+v", previous)
 	}
 }
+
+// The watch can show a whole replacement before the response to the stop arrives, and the drain lasts until then.
+func TestReplacementBeforeTheStopIsConfirmedIsNew(t *testing.T) {
+	t.Parallel()
+	oldID, newID := drain.Victim{Name: "f-0", Instance: "1"}, drain.Victim{Name: "f-0", Instance: "2"}
+	input := func(d *drain.Drain, replicas ...restart.Replica) restart.Input {
+		return restart.Input{Now: time.Unix(1, 0), RequestedReplicas: 1, StartTimeout: time.Minute, Drain: d, Replicas: replicas}
+	}
+	stopping := &drain.Drain{Stoppable: []drain.Victim{oldID}}
+	r := restart.Begin(input(nil, restart.Replica{Victim: oldID, IsReady: true}))
+	for _, in := range []restart.Input{
+		input(nil, restart.Replica{Victim: oldID, IsReady: true}),
+		input(stopping, restart.Replica{Victim: oldID, IsTerminating: true}),
+		input(stopping, restart.Replica{Victim: newID}),
+		input(nil, restart.Replica{Victim: newID, IsReady: true}),
+	} {
+		r = restart.Step(r, in, restart.Demand{Replicas: 1})
+	}
+	if r.Status.State != restart.Succeeded {
+		t.Errorf("status = %+v, want the state %s", r.Status, restart.Succeeded)
+	}
+}
