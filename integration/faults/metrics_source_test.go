@@ -56,7 +56,8 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 		{"answers 500", "it responded with 500", func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "work 1", http.StatusInternalServerError)
 		}},
-		{"ends in the middle", "in the middle of a line", func(w http.ResponseWriter, _ *http.Request) {
+		{"ends in the middle", "unexpected EOF", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "8")
 			fmt.Fprint(w, "work 1")
 		}},
 		{"is gone", "it responded with 404", http.NotFound},
