@@ -111,4 +111,7 @@ func TestRunThatGetsItsStopSignalHasNotSucceeded(t *testing.T) {
 	awaitBillingRun(t, last, "Failed", 2, anyOutput) // the engine may exit before the output is read
 	awaitBillingRun(t, once, "Failed", 1, anyOutput)
 	awaitBillingRun(t, retried, "Running", 2, "")
+	awaitOutput(t, "logs billing "+retried, "working", true)
+	docker(t, "stop", containerOf(retried)) // or it would keep the network in use
+	awaitBillingRun(t, retried, "Failed", 2, wholeOutput)
 }
