@@ -128,7 +128,8 @@ func (q *functionQueue) tightenThrottles(att *attempt, result attemptResult, now
 	}
 	isFull := false
 	if t := q.throttles[key]; t != nil {
-		wasProbe = t.isProbing // of two calls that start together, the replica may refuse either
+		// Of two calls that start together, the replica may refuse either.
+		wasProbe = t.isProbing
 		isFull = wasProbe && otherCalls > 0 && t.refusingSince.IsZero() // it serves the calls within its limit
 		t.isProbing = false
 	}
