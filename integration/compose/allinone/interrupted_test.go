@@ -89,7 +89,7 @@ func TestInterruptedAndCancelledRuns(t *testing.T) {
 }
 
 func TestRunThatGetsItsStopSignalHasNotSucceeded(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it restarts the engine, and a retry waits 15 s
 	skipUnlessOwnEngine(t)
 	startOnProxyNetwork(t, "--restart", "unless-stopped", "-p", "127.0.0.1:30031:5001", "-e", "EDGE_OPERATOR_CIDRS=gateway")
 	p := newProject(t, "billing")

@@ -54,7 +54,7 @@ functions:
 
 // Docker accepts connections at once, and holds them while the container's network comes up.
 func TestLocalContainerGetsNoCallBeforeItListens(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it waits for several cold starts of a slow container
 	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	dir := t.TempDir()
 	manifest := fmt.Sprintf(`

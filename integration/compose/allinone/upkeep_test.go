@@ -105,7 +105,7 @@ func TestRenamedProjectIsNotWokenEmpty(t *testing.T) {
 }
 
 func TestSiteWaitsForItsDisk(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // the agent notices the disk only at its next full sync
 	skipUnlessOwnEngine(t) // whose mount namespace the test shares
 	importSiteImage(t)
 	startOnProxyNetwork(t)

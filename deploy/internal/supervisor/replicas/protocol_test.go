@@ -363,7 +363,7 @@ func TestForwarderIsNotReadyWhileItClosesConnections(t *testing.T) {
 
 // A container engine may also hold connections while the application does not listen.
 func TestEveryStartBehindAForwarderWaitsForAResponse(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it starts real processes several times
 	t.Parallel()
 	port, started := reservePort(t), filepath.Join(t.TempDir(), "started")
 	fixture := startWithoutHealthCheck(t, []string{"sh", "-c", "touch " + started + "; exec sleep 1000"}, func(
