@@ -240,7 +240,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	reader.failClosedOnMistypedKeys(&spec)
 	reader.dropRefusedPorts(&spec)
 	if text, ok := reader.text(AnnotationConfiguration); ok {
-		spec.Configuration, spec.SyncTimeoutIsGiven = readConfiguration(text, diag)
+		readConfiguration(text, &spec, diag)
 	}
 	if text, ok := reader.text(AnnotationSchedule); ok {
 		spec.Schedule = readSchedule(text, diag)

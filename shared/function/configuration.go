@@ -41,21 +41,19 @@ func defaultRetries() RetryConfiguration {
 	}
 }
 
-// readConfiguration parses the JSON of SlimFaas/Configuration. A section is one JSON object. Its methods
-// whole and wholes read an integer and an array of integers, and word reads an enum. A field that is entered
-// in its knownFields map causes no unknown-field warning.
-func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTimeoutIsGiven bool) {
-	c = Default().Configuration
+// readConfiguration parses the JSON of SlimFaas/Configuration into spec, which has the defaults.
+func readConfiguration(text string, spec *Specification, diag *diagnostics) {
+	c := &spec.Configuration
 	root, ok := parseJSONAnnotation(AnnotationConfiguration, text, diag)
 	if !ok {
 		if strings.Contains(text, "RateLimit") { // a syntax error must not lift the limit
 			c.DefaultAsync.RateLimit = invalidRateLimit
 		}
-		return c, false
+		return
 	}
 	if s, ok := root.section("DefaultSync"); ok {
 		c.DefaultSync.HttpTimeout = s.whole("HttpTimeout", defaultHTTPTimeout, atLeast(1, "seconds"))
-		_, syncTimeoutIsGiven = s.get("HttpTimeout")
+		_, spec.SyncTimeoutIsGiven = s.get("HttpTimeout")
 		// The retry fields are accepted but ignored, because sync calls are not retried.
 		s.knownFields["TimeoutRetries"] = true
 		s.knownFields["HttpStatusRetries"] = true
@@ -74,8 +72,8 @@ func readConfiguration(text string, diag *diagnostics) (c Configuration, syncTim
 		c.DefaultPublish = readRetries(s)
 		s.warnUnknownFields()
 	}
+	readTransport(root, spec)
 	root.warnUnknownFields()
-	return c, syncTimeoutIsGiven
 }
 
 // HasExplicitSyncTimeout reports whether the function sets DefaultSync.HttpTimeout. Only then does that timeout apply

@@ -66,6 +66,15 @@ func (d *diagnostics) tolerate(consequence string, problems ...Problem) {
 	}
 }
 
+// tolerateProblemsOf calls read, and tolerates the problems that it records.
+func (d *diagnostics) tolerateProblemsOf(consequence string, read func()) {
+	problems, omitted := d.problems, d.omittedProblems
+	d.problems = nil
+	read()
+	d.tolerate(consequence, d.problems...)
+	d.problems, d.omittedProblems = problems, omitted
+}
+
 func (d *diagnostics) addAdvice(format string, args ...any) {
 	if len(d.advice) < maxProblems {
 		d.advice = append(d.advice, printable.Escape(fmt.Sprintf(format, args...)))

@@ -107,6 +107,15 @@ func (s section) warnUnknownFields() {
 	}
 }
 
+// warnIgnoredFields warns about each of the named fields that is set. reason says why it has no effect.
+func (s section) warnIgnoredFields(reason string, names ...string) {
+	for _, name := range names {
+		if value, _ := s.get(name); value != nil {
+			s.diag.addWarning("%s.%s is ignored: %s", s.path, name, reason)
+		}
+	}
+}
+
 // reportInvalid records a problem with the named field. expectedFormat and args describe a valid value, in
 // the manner of fmt.Sprintf.
 func (s section) reportInvalid(name string, value any, expectedFormat string, args ...any) {

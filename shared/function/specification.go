@@ -51,6 +51,10 @@ type Specification struct {
 	DefaultTrust             Trust         `json:"DefaultTrust"`
 	Configuration            Configuration `json:"Configuration"`
 	Schedule                 Schedule      `json:"Schedule"`
+	// H2C is true if the replicas' port speaks HTTP/2 without TLS (HttpTransport.Protocol: H2c).
+	H2C bool `json:"H2C,omitempty"`
+	// RequiresTLS is true for HttpTransport.UseTls. Only the scaler needs it: it gives edges no port to call.
+	RequiresTLS bool `json:"-"`
 	// Scale configures autoscaling by load or metrics. It is nil if the annotation is absent.
 	Scale *Scale `json:"Scale,omitempty"`
 	// Health (extension) is the readiness probe. If it is nil, the orchestrator's own probes apply.

@@ -235,7 +235,7 @@ sections:
         unset: the defaults of the fields
         example: '{"DefaultSync": {"HttpTimeout": "5m"}, "DefaultAsync": {"TimeoutRetries": [10, 60, 600]}}'
         dotnet: true
-        description: Timeouts and retries of sync calls (`DefaultSync`), async calls (`DefaultAsync`) and events (`DefaultPublish`).
+        description: Timeouts and retries of sync calls (`DefaultSync`), async calls (`DefaultAsync`) and events (`DefaultPublish`), and the protocol of the replicas (`HttpTransport`).
         fields:
           - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](../guides/sync-calls.md#use-grpc) only if it is set."}
           - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
@@ -246,6 +246,9 @@ sections:
           - {name: DefaultAsync.WaitForCallback, type: boolean, unset: "depends on the call", description: "With `true`, a 202 response means that the function reports the result in a callback. With `false`, 202 completes the call. If it is not set, only calls from `/async-function` and streams wait for a callback."}
           - {name: DefaultAsync.RateLimit, type: string, description: "The most attempts per period, such as `5/1s` or `100/1m`, evenly spaced. Retries and stream messages count. While the value is invalid, calls wait."}
           - {name: DefaultAsync.DeadLetterQueue, type: object, description: "Accepted but ignored. Dead letters are always kept, within the limits of the queue's [settings](../configuration.md#queue)."}
+          - {name: HttpTransport.Protocol, values: [Auto, Http11, Http2OrLower, H2c], default: Auto, description: "`H2c` is for a server that speaks only HTTP/2 without TLS. The other values mean HTTP/1.1, and nothing is detected."}
+          - {name: HttpTransport.UseTls, type: boolean, default: "false", description: "`true` is refused, and the function then gets no calls. SlimFaas speaks no TLS to functions, but a TCP port of `SlimFaas/Listen` passes it through."}
+          - {name: "HttpTransport.{MaxConnectionsPerServer,EnableMultipleHttp2Connections}", type: any, description: Ignored with a warning.}
       - name: SlimFaas/NumberParallelRequest
         type: integer
         default: "10"

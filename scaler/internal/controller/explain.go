@@ -239,7 +239,7 @@ func (c *Controller) Totals() Totals {
 
 // describeNext says what would change the decision. No call wakes a function that edges cannot reach.
 func (st *functionState) describeNext(f *workload.Function) string {
-	if f.UnreachableReason != "" && st.decision.Code == function.CodeAsleep {
+	if f.WhyUnreachable() != "" && st.decision.Code == function.CodeAsleep {
 		return "wakes with a function that depends on it, a wake request or a scheduled wake-up"
 	}
 	return st.decision.WhatWouldChangeIt

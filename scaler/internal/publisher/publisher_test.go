@@ -90,6 +90,14 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
+		"a replica that requires TLS has no port": {
+			editSpec: func(s *function.Specification) { s.Port, s.RequiresTLS = 81, true },
+			replica:  replica(orchestrator.Ready),
+			want: &wire.Replica{
+				State: wire.ReplicaState_REPLICA_STATE_READY,
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+			},
+		},
 		"draining": {
 			replica:  replica(orchestrator.Ready),
 			draining: func(name, instance string) bool { return name == "r" && instance == "1" },

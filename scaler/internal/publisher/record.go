@@ -40,7 +40,7 @@ func BuildRecord(
 		Project:               f.Project,
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
-		Unreachable:           f.UnreachableReason,
+		Unreachable:           f.WhyUnreachable(),
 		MissingPath:           f.MissingPath,
 		NamespacePods:         BuildIdentity(f.NamespacePods),
 		AssignsPorts:          true,
@@ -105,6 +105,9 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 	if r.NotReadyReason != "" { // a detail always has a cause, so that no reader has to interpret its text
 		replica.Cause = string(cmp.Or(r.Cause, function.CauseOther))
 		replica.CrashCount = uint32(r.CrashCount)
+	}
+	if spec.RequiresTLS {
+		replica.Ports = nil // no edge of any release calls or probes a replica without a port
 	}
 	if w := r.Worker; w != nil {
 		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}

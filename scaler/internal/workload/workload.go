@@ -57,6 +57,14 @@ func (f *Function) createdAt() time.Time {
 	return f.CreatedAt
 }
 
+// WhyUnreachable says why edges cannot call the function, or returns "".
+func (f *Function) WhyUnreachable() string {
+	if f.Spec.RequiresTLS {
+		return function.TLSReason
+	}
+	return f.UnreachableReason
+}
+
 func (f *Function) isKeptAwake() bool { return f.IsBypassed || f.StayAwakeReason != "" }
 
 // ReadyReplicas counts the replicas the orchestrator calls ready.
