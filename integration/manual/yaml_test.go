@@ -73,7 +73,7 @@ func completeExample(text string) string {
 		return "apiVersion: v1\nkind: Service\nspec: {ports: [{name: http, port: 80}]}\n" +
 			"metadata:\n  name: shop\n  annotations:\n    " + text
 	}
-	if strings.HasPrefix(text, "SlimFaas/Preview:") {
+	if strings.HasPrefix(text, "SlimFaas/Preview:") || strings.HasPrefix(text, "SlimFaas/SleepAll:") {
 		return "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: pr-7\n  annotations:\n    " + text
 	}
 	for _, pair := range dependentAnnotations {

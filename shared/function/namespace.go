@@ -12,6 +12,10 @@ import (
 // AnnotationPreview declares a Kubernetes Namespace a preview, if it is "true".
 const AnnotationPreview = "SlimFaas/Preview"
 
+// AnnotationSleepAll makes the other workloads of a Kubernetes Namespace sleep and wake with its functions, if it is
+// "true".
+const AnnotationSleepAll = "SlimFaas/SleepAll"
+
 // defaultKeys are the annotations that a Namespace passes on to its functions. None of them opens access. The idle
 // timeout's long name comes first, because it takes precedence.
 var defaultKeys = []string{
@@ -26,6 +30,7 @@ const noHost = "(none)"
 // Namespace is what the annotations of a Kubernetes Namespace say. The zero value says nothing.
 type Namespace struct {
 	IsPreview bool
+	SleepsAll bool
 	// Problems are the invalid values, and Warnings the other mistakes.
 	Problems Problems
 	Warnings []string
@@ -39,9 +44,10 @@ func ParseNamespace(annotations map[string]string) Namespace {
 	var diag diagnostics
 	reader := annotationSet{annotations, &diag}
 	n := Namespace{IsPreview: reader.boolean(AnnotationPreview, false)}
+	n.SleepsAll = reader.boolean(AnnotationSleepAll, false)
 	n.hostTemplates = reader.readHostTemplates()
 	n.defaults = reader.readDefaults()
-	known := append([]string{AnnotationHost, AnnotationPreview}, defaultKeys...)
+	known := append([]string{AnnotationHost, AnnotationPreview, AnnotationSleepAll}, defaultKeys...)
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if !IsSlimFaasKey(key) || slices.Contains(known, key) {
 			continue

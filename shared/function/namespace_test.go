@@ -71,6 +71,8 @@ func TestNamespaceMistakes(t *testing.T) {
 		"IdleTimeout=soon":          `SlimFaas/IdleTimeout="soon": expected`,
 		"Schedule={":                `SlimFaas/Schedule=`,
 		"Preview=maybe":             `SlimFaas/Preview="maybe": expected true or false`,
+		"SleepAll=maybe":            `SlimFaas/SleepAll="maybe": expected true or false`,
+		"sleep-all=true":            "did you mean SlimFaas/SleepAll?",
 		"preview=true":              "did you mean SlimFaas/Preview?",
 		"RequireKey=true":           "SlimFaas/RequireKey is ignored on a Namespace; set it on each workload",
 		"Host={nme}.example.com":    "may contain {name}",

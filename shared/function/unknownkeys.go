@@ -240,7 +240,7 @@ func (d *diagnostics) warnAboutIgnoredKey(key string) {
 	switch suggestion := suggestKey(key); {
 	case key == AnnotationTargetFunction:
 		d.addWarning("%s is ignored here: it belongs on the Kubernetes Service that leads to the function", key)
-	case key == AnnotationPreview:
+	case key == AnnotationPreview, key == AnnotationSleepAll:
 		d.addWarning("%s is ignored here: it belongs on a Kubernetes Namespace", key)
 	case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
 		d.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",

@@ -656,6 +656,12 @@ sections:
         example: "true"
         platforms: Kubernetes
         description: Makes the Namespace a preview. All that it has stored is erased once it is deleted, and it loses every host name and port that another namespace claims.
+      - name: SlimFaas/SleepAll
+        type: boolean
+        default: "false"
+        example: "true"
+        platforms: Kubernetes
+        description: Makes the Namespace's other Deployments and StatefulSets sleep and wake with its functions. A workload opts out by setting `SlimFaas/Function` to `"false"`. See [Put a whole namespace to sleep](../guides/sleeping-namespaces.md).
 
   - title: Kubernetes Services
     intro: |

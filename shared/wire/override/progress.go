@@ -30,11 +30,19 @@ type Function struct {
 
 // ProgressOf computes the progress from the function table, the scaler's published list of all functions.
 // Workers, which are external processes that connect by themselves, are left out because SlimFaas cannot
-// start them.
+// start them. A follower is pending until it has its replica count back, after which it needs nothing from SlimFaas.
 func ProgressOf(records []*wire.FunctionRecord) Progress {
 	p := Progress{Pending: []Function{}, Skipped: []Function{}}
 	for _, record := range records {
 		if record.GetDeleted() || record.GetKind() == wire.KindWorker {
+			continue
+		}
+		if strings.HasPrefix(record.GetName(), wire.FollowersRecordPrefix) {
+			for _, follower := range record.GetFollowers() {
+				if follower.GetState() == wire.FollowerAsleep {
+					p.Pending = append(p.Pending, Function{Name: follower.GetName(), Reason: record.GetReason()})
+				}
+			}
 			continue
 		}
 		for _, port := range record.GetPorts() {
