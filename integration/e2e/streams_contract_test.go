@@ -84,6 +84,7 @@ func testPublishAndRead(s streamClient) {
 		RunnableCount LastStatus CapturedAt Revision`)
 	s.expect(501, "POST /data/streams/orders/functions/billing/read", "not implemented")
 	s.expect(501, "POST /data/streams/orders/functions/billing/ack/"+id, "not implemented")
+	s.expect(501, "GET "+message+"/deliveries", "stores nothing for each replica")
 
 	s.publish("/publish-stream/unnamed x")
 	s.await(200, "GET /data/streams/unnamed/metadata", `"Visibility":"Private"`, `"MaxAgeSeconds":604800`,

@@ -146,7 +146,10 @@ func (s *Routes) serveAdministration(w http.ResponseWriter, r *http.Request, inf
 		request.Operation = wire.StreamOperation_STREAM_OPERATION_LIST
 	case r.Method == http.MethodPost &&
 		(pattern == "functions/{}/read" || strings.HasPrefix(pattern, "functions/{}/ack/")):
-		s.refuseManualDelivery(w, r, info, request)
+		s.refuseNotImplemented(w, r, info, request, detailManualDelivery)
+		return
+	case method == http.MethodGet && pattern == "messages/{}/deliveries":
+		s.refuseNotImplemented(w, r, info, request, detailDeliveries)
 		return
 	case request.GetOperation() == wire.StreamOperation_STREAM_OPERATION_UNSPECIFIED:
 		streams.WriteProblem(w, streams.NotFound())
@@ -180,9 +183,19 @@ func (s *Routes) precheckAdministration(w http.ResponseWriter, r *http.Request, 
 	return s.identifyCaller(w, info) != nil
 }
 
-// refuseManualDelivery responds with 501 to a caller that may see the stream, and with 404 to any other.
-func (s *Routes) refuseManualDelivery(
-	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.StreamRequest,
+// What to use in place of the routes of SlimFaas for .NET that are not implemented.
+const (
+	detailManualDelivery = "Reading and acknowledging messages by hand is not implemented, because SlimFaas delivers " +
+		"every message to its subscribers. Subscribe with " + function.AnnotationSubscribeStream + ", or use GET " +
+		"/data/streams/{stream}/messages to read messages without consuming them."
+	detailDeliveries = "Listing the deliveries of a message is not implemented, because SlimFaas stores nothing for " +
+		"each replica. GET /data/streams/{stream}/functions shows how far each subscriber is, and " +
+		"`slimfaas calls FUNCTION` lists its unfinished deliveries."
+)
+
+// refuseNotImplemented responds with 501 to a caller that may see the stream, and with 404 to any other.
+func (s *Routes) refuseNotImplemented(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, request *wire.StreamRequest, detail string,
 ) {
 	request.Operation = wire.StreamOperation_STREAM_OPERATION_GET
 	request.Query = nil
@@ -192,10 +205,7 @@ func (s *Routes) refuseManualDelivery(
 	case response.GetAnswer().GetStatus() != http.StatusOK:
 		relayStreamResponse(w, info, response.GetAnswer())
 	default:
-		httpapi.WriteNotImplemented(w,
-			"Reading and acknowledging messages by hand is not implemented, because SlimFaas delivers "+
-				"every message to its subscribers. Subscribe with "+function.AnnotationSubscribeStream+", or use GET "+
-				"/data/streams/{stream}/messages to read messages without consuming them.")
+		httpapi.WriteNotImplemented(w, detail)
 	}
 }
 
