@@ -141,11 +141,23 @@ func testWorkerStreamDelivery(w streamWorkers) {
 		w.T.Errorf("an async call arrived as %+v", got)
 	}
 
+	// Its subscribers learn which attempt has published a message, but not that attempt's token.
+	const tokenHeader = "SlimFaas-Producer-Token" //nolint:gosec // the name of a header
+	produced := http.Header{tokenHeader: got.Headers[tokenHeader], "SlimFaas-Idempotency-Key": {"piece-0"}}
+	if first, second := w.publish("orders", produced, nil), w.publish("orders", produced, nil); first != second {
+		w.T.Errorf("a repeated message has the ID %s, want %s", second, first)
+	}
+	got = harness.Receive(w.T, calls)
+	if !slices.Equal(got.Headers["SlimFaas-Producer-Try-Number"], []string{"0"}) || got.Headers[tokenHeader] != nil {
+		w.T.Errorf("headers of the message = %v, want SlimFaas-Producer-Try-Number: 0 and no token", got.Headers)
+	}
+	w.waitForAcknowledgement("orders", "billing", 3)
+
 	worker.Stop()
 	w.WaitForReadyWorkers("billing", harness.Exactly(0))
 	config.Configuration = ""
 	w.StartWorker(config)
-	w.waitForOutput("streams orders", "orders Public 2 (none)")
+	w.waitForOutput("streams orders", "orders Public 3 (none)")
 }
 
 func testWorkerStreamCallbacks(w streamWorkers) {

@@ -14,6 +14,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -126,6 +128,10 @@ func TestAttemptCarriesRequestAndAttemptHeaders(t *testing.T) {
 				}
 				if acceptedAt := got.header.Get("SlimFaas-Accepted-At"); acceptedAt != "1645557742000" {
 					t.Errorf("attempt %d was accepted at %q", attempt, acceptedAt)
+				}
+				wantToken := storedrequest.NewProducerToken(callid.ID(grant.GetId()), attempt-1, grant.GetFence())
+				if token := got.header.Get("SlimFaas-Producer-Token"); token != wantToken {
+					t.Errorf("producer token of attempt %d = %q, want %q", attempt, token, wantToken)
 				}
 				r := stream.awaitResult()
 				if r.GetRetryAfterMs() != 3000 {

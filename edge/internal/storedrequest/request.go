@@ -237,7 +237,8 @@ func (o *outboundRequest) buildRequestHeader(
 					continue
 				}
 				switch h.GetName() {
-				case wire.HeaderStreamName, wire.HeaderStreamMessageID, wire.HeaderOrderingKey, wire.HeaderScheduledAt:
+				case wire.HeaderStreamName, wire.HeaderStreamMessageID, wire.HeaderOrderingKey, wire.HeaderScheduledAt,
+					headerProducerExecutionID, headerProducerTryNumber, headerProducerAttemptID:
 					name = h.GetName() // some clients compare the letter case
 				}
 				for _, value := range h.GetValues() {

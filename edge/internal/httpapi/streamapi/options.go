@@ -5,14 +5,29 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// parseIdempotencyKey returns the request's Idempotency-Key, or "" if it has no valid one.
+// headerProducerKey is the idempotency key of SlimFaas for .NET, in canonical form. Unlike Idempotency-Key, it belongs
+// to the attempt whose producer token the request has. It takes precedence, because a function that forwards the
+// headers of its call sends the same Idempotency-Key with all of its messages.
+const headerProducerKey = "Slimfaas-Idempotency-Key"
+
+const maxProducerKeyRunes = 256
+
+func hasIdempotencyKey(header http.Header) bool {
+	return header[storedrequest.HeaderIdempotencyKey] != nil || header[headerProducerKey] != nil
+}
+
+// parseIdempotencyKey returns the request's idempotency key, or "" if it has no valid one.
 func parseIdempotencyKey(header http.Header) (string, error) {
+	if header[headerProducerKey] != nil {
+		return parseProducerKey(header)
+	}
 	values := header[storedrequest.HeaderIdempotencyKey]
 	if values == nil {
 		return "", nil
@@ -22,6 +37,23 @@ func parseIdempotencyKey(header http.Header) (string, error) {
 		return "", err
 	}
 	return options.IdempotencyKey, nil
+}
+
+// parseProducerKey returns the value of headerProducerKey, joined with the producer token if there is one. An invalid
+// token voids the key, which the messages of other attempts may have too.
+func parseProducerKey(header http.Header) (string, error) {
+	values := header[headerProducerKey]
+	if len(values) != 1 || values[0] == "" || utf8.RuneCountInString(values[0]) > maxProducerKeyRunes {
+		return "", fmt.Errorf("SlimFaas-Idempotency-Key must be a single value of 1 to %d characters", maxProducerKeyRunes)
+	}
+	token, err := storedrequest.ParseProducerToken(header)
+	if err != nil {
+		return "", err
+	}
+	if token == "" {
+		return values[0], nil
+	}
+	return token + "\n" + values[0], nil // no header value has a line break
 }
 
 // setKeys sets the Key and FormKey of m. They cover who the publisher is, so that nobody can suppress a message by

@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -205,6 +206,49 @@ func TestIdempotencyKeyFollowsAudience(t *testing.T) {
 			t.Errorf("%s shares its key with another audience", peer)
 		}
 		seen = append(seen, key)
+	}
+}
+
+func TestProducerTokenConfinesKeyToItsAttempt(t *testing.T) {
+	t.Parallel()
+	const standard, own = "Idempotency-Key: k", "SlimFaas-Idempotency-Key: k"
+	id := callid.New()
+	first := "SlimFaas-Producer-Token: " + storedrequest.NewProducerToken(id, 0, 1)
+	second := "SlimFaas-Producer-Token: " + storedrequest.NewProducerToken(id, 1, 2)
+	fx := newStreamFixture()
+	publish := func(headers ...string) (key, warning string) {
+		t.Helper()
+		w := apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "POST", "/publish-stream/s", headers...)
+		if w.Code != http.StatusAccepted {
+			t.Fatalf("publishing with %q: status = %d, want 202; body: %s", headers, w.Code, w.Body)
+		}
+		return string(fx.published.GetKey()), w.Header().Get("Warning")
+	}
+	for _, c := range []struct {
+		a, b         []string
+		wantSameKeys bool
+	}{
+		{[]string{own}, []string{own}, true},
+		{[]string{own}, []string{standard}, true},
+		{[]string{own, first}, []string{own, first}, true},
+		{[]string{own, first}, []string{own, second}, false},
+		{[]string{own, first}, []string{own}, false},
+		{[]string{standard, first}, []string{standard, second}, true},
+		{[]string{standard, own}, []string{standard, own + strings.Repeat("é", 255)}, false},
+	} {
+		a, _ := publish(c.a...)
+		b, _ := publish(c.b...)
+		if a == "" || b == "" || (a == b) != c.wantSameKeys {
+			t.Errorf("keys for %q and %q = %x and %x, want two keys; equal: %t", c.a, c.b, a, b, c.wantSameKeys)
+		}
+	}
+	for want, headers := range map[string][]string{
+		"SlimFaas-Producer-Token must be": {own, "SlimFaas-Producer-Token: undefined"},
+		"1 to 256 characters":             {own + strings.Repeat("k", 256)},
+	} {
+		if key, warning := publish(headers...); key != "" || !strings.Contains(warning, want) {
+			t.Errorf("with %q: key = %x and Warning = %q, want no key and %q", headers, key, warning, want)
+		}
 	}
 }
 
