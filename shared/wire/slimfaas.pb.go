@@ -5461,8 +5461,10 @@ type AccessSettings struct {
 	ForwardedRefusals []*Refusal `protobuf:"bytes,11,rep,name=forwarded_refusals,json=forwardedRefusals,proto3" json:"forwarded_refusals,omitempty"`
 	// other_address_refusals are calls of external callers outside a function's own address.
 	OtherAddressRefusals []*Refusal `protobuf:"bytes,12,rep,name=other_address_refusals,json=otherAddressRefusals,proto3" json:"other_address_refusals,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// serves_only_function_hosts is set if no public host name leads to the routes of SlimFaas itself.
+	ServesOnlyFunctionHosts bool `protobuf:"varint,13,opt,name=serves_only_function_hosts,json=servesOnlyFunctionHosts,proto3" json:"serves_only_function_hosts,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *AccessSettings) Reset() {
@@ -5563,6 +5565,13 @@ func (x *AccessSettings) GetOtherAddressRefusals() []*Refusal {
 		return x.OtherAddressRefusals
 	}
 	return nil
+}
+
+func (x *AccessSettings) GetServesOnlyFunctionHosts() bool {
+	if x != nil {
+		return x.ServesOnlyFunctionHosts
+	}
+	return false
 }
 
 // Refusal is the last call that a function has refused for one reason.
@@ -9671,8 +9680,10 @@ func (x *AttemptsAsk) GetRequestLinesOf() [][]byte {
 type Attempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempts      []*Attempt             `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
-	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`   // only with with_status
-	Holders       []*Client              `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"` // only with with_status and a function: who has standing connections to it
+	Status        *ProcessStatus         `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`                           // only with with_status
+	Holders       []*Client              `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`                         // only with with_status and a function: who has standing connections to it
+	WakingCall    *Client                `protobuf:"bytes,4,opt,name=waking_call,json=wakingCall,proto3" json:"waking_call,omitempty"` // likewise: the call that began its last wake, if that reached this edge
+	LastCall      *Client                `protobuf:"bytes,5,opt,name=last_call,json=lastCall,proto3" json:"last_call,omitempty"`       // likewise: a call from the last second in which it had calls
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9728,13 +9739,32 @@ func (x *Attempts) GetHolders() []*Client {
 	return nil
 }
 
+func (x *Attempts) GetWakingCall() *Client {
+	if x != nil {
+		return x.WakingCall
+	}
+	return nil
+}
+
+func (x *Attempts) GetLastCall() *Client {
+	if x != nil {
+		return x.LastCall
+	}
+	return nil
+}
+
 // Client is a caller of a function, as one edge sees it. Only operators may be told about it.
 type Client struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Connections   uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`  // of a holder
-	AgeMs         uint64                 `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // of a waker's call, or of a holder's oldest connection
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Function    string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Address     string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Connections uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`  // of a holder
+	AgeMs       uint64                 `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // of a call, or of a holder's oldest connection
+	Kind        string                 `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`                 // of a call: a function.ActivityKind
+	// The texts of a request are shortened, and safe to print. The path has no query.
+	Method        string `protobuf:"bytes,6,opt,name=method,proto3" json:"method,omitempty"`
+	Path          string `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`
+	UserAgent     string `protobuf:"bytes,8,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9795,6 +9825,34 @@ func (x *Client) GetAgeMs() uint64 {
 		return x.AgeMs
 	}
 	return 0
+}
+
+func (x *Client) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Client) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Client) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Client) GetUserAgent() string {
+	if x != nil {
+		return x.UserAgent
+	}
+	return ""
 }
 
 type WorkCount struct {
@@ -12162,7 +12220,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
 	"\trejecting\x18\x03 \x01(\bR\trejecting\x12*\n" +
-	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xfc\x03\n" +
+	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xb9\x04\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -12177,7 +12235,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x11key_file_problems\x18\n" +
 	" \x03(\tR\x0fkeyFileProblems\x12C\n" +
 	"\x12forwarded_refusals\x18\v \x03(\v2\x14.slimfaas.v1.RefusalR\x11forwardedRefusals\x12J\n" +
-	"\x16other_address_refusals\x18\f \x03(\v2\x14.slimfaas.v1.RefusalR\x14otherAddressRefusalsJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
+	"\x16other_address_refusals\x18\f \x03(\v2\x14.slimfaas.v1.RefusalR\x14otherAddressRefusals\x12;\n" +
+	"\x1aserves_only_function_hosts\x18\r \x01(\bR\x17servesOnlyFunctionHostsJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
 	"J\x04\b\x14\x10\x15\"^\n" +
 	"\aRefusal\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
@@ -12527,16 +12586,24 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bfunction\x18\x03 \x01(\tR\bfunction\x12\x1f\n" +
 	"\vwith_status\x18\x04 \x01(\bR\n" +
 	"withStatus\x12(\n" +
-	"\x10request_lines_of\x18\x05 \x03(\fR\x0erequestLinesOf\"\x9f\x01\n" +
+	"\x10request_lines_of\x18\x05 \x03(\fR\x0erequestLinesOf\"\x87\x02\n" +
 	"\bAttempts\x120\n" +
 	"\battempts\x18\x01 \x03(\v2\x14.slimfaas.v1.AttemptR\battempts\x122\n" +
 	"\x06status\x18\x02 \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\x12-\n" +
-	"\aholders\x18\x03 \x03(\v2\x13.slimfaas.v1.ClientR\aholders\"w\n" +
+	"\aholders\x18\x03 \x03(\v2\x13.slimfaas.v1.ClientR\aholders\x124\n" +
+	"\vwaking_call\x18\x04 \x01(\v2\x13.slimfaas.v1.ClientR\n" +
+	"wakingCall\x120\n" +
+	"\tlast_call\x18\x05 \x01(\v2\x13.slimfaas.v1.ClientR\blastCall\"\xd6\x01\n" +
 	"\x06Client\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12 \n" +
 	"\vconnections\x18\x03 \x01(\rR\vconnections\x12\x15\n" +
-	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\":\n" +
+	"\x06age_ms\x18\x04 \x01(\x04R\x05ageMs\x12\x12\n" +
+	"\x04kind\x18\x05 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06method\x18\x06 \x01(\tR\x06method\x12\x12\n" +
+	"\x04path\x18\a \x01(\tR\x04path\x12\x1d\n" +
+	"\n" +
+	"user_agent\x18\b \x01(\tR\tuserAgent\":\n" +
 	"\tWorkCount\x12\x14\n" +
 	"\x05begun\x18\x01 \x01(\x04R\x05begun\x12\x17\n" +
 	"\abusy_us\x18\x02 \x01(\x04R\x06busyUs\"\xbb\x03\n" +
@@ -13144,72 +13211,74 @@ var file_slimfaas_proto_depIdxs = []int32{
 	123, // 121: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
 	70,  // 122: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
 	126, // 123: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	95,  // 124: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	137, // 125: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	81,  // 126: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	136, // 127: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	156, // 128: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	135, // 129: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	134, // 130: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	132, // 131: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	131, // 132: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	130, // 133: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	130, // 134: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 135: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 136: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	133, // 137: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	133, // 138: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 139: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	139, // 140: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	138, // 141: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 142: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	143, // 143: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 144: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	157, // 145: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	147, // 146: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	149, // 147: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 148: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 149: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 150: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 151: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 152: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 153: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 154: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	67,  // 155: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 156: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 157: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	153, // 158: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	158, // 159: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	111, // 160: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	82,  // 161: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	85,  // 162: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	86,  // 163: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	87,  // 164: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	89,  // 165: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	91,  // 166: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 167: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 168: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 169: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 170: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 171: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 172: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	129, // 173: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 174: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 175: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	155, // 176: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 177: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	112, // 178: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	83,  // 179: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	88,  // 180: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 181: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 182: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	90,  // 183: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	92,  // 184: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	167, // [167:185] is the sub-list for method output_type
-	149, // [149:167] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	126, // 124: slimfaas.v1.Attempts.waking_call:type_name -> slimfaas.v1.Client
+	126, // 125: slimfaas.v1.Attempts.last_call:type_name -> slimfaas.v1.Client
+	95,  // 126: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	137, // 127: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	81,  // 128: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	136, // 129: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	156, // 130: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	135, // 131: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	134, // 132: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	132, // 133: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	131, // 134: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	130, // 135: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	130, // 136: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 137: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 138: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	133, // 139: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	133, // 140: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 141: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	139, // 142: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	138, // 143: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 144: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	143, // 145: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 146: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	157, // 147: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	147, // 148: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	149, // 149: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 150: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 151: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 152: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 153: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 154: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 155: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 156: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	67,  // 157: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 158: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 159: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	153, // 160: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	158, // 161: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	111, // 162: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	82,  // 163: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	85,  // 164: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	86,  // 165: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	87,  // 166: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	89,  // 167: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	91,  // 168: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 169: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 170: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 171: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 172: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 173: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 174: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	129, // 175: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 176: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 177: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	155, // 178: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 179: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	112, // 180: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	83,  // 181: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	88,  // 182: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 183: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	88,  // 184: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	90,  // 185: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	92,  // 186: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	169, // [169:187] is the sub-list for method output_type
+	151, // [151:169] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
