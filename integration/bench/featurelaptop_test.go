@@ -117,7 +117,7 @@ func (l *laptop) sleepFunction() {
 // measureLaptop measures the commands, and what a local stack does with processes.
 func measureLaptop(t *testing.T, table *featureTable) {
 	testnet.OccupyDefaultPorts(t)
-	if isFeatureSelected("laptop-memory") {
+	if isFeatureSelected("laptop-memory") && table.idleMiB == nil {
 		defer startIdleStacks(t, table)()
 	}
 	project := perBuild(func(programs string) *laptop { return startLaptop(t, programs, 20) })

@@ -25,7 +25,7 @@ func measureSyncCalls(t *testing.T, table *featureTable) {
 				}
 				load := func(target *proxyTarget, duration time.Duration) sample {
 					if row.useTLS {
-						duration = max(duration, time.Second) // each measurement begins with handshakes
+						duration = max(duration, 500*time.Millisecond) // each measurement begins with handshakes
 					}
 					return measureWithCPU(target.pids, 1, func() sample { return row.run(t, target, row, duration) })
 				}
@@ -100,13 +100,11 @@ func measureTCPPorts(t *testing.T, table *featureTable) {
 		return func(target *proxyTarget, d time.Duration) sample { return target.measureLoad(t, c.callers, d, c.call) }
 	}
 	onNewConnections := func(target *proxyTarget, duration time.Duration) sample {
-		return measureCallers(t, target.pids, featureCallers, duration, func(int) (callFunc, func()) {
-			return func(context.Context, int) error {
-				c := dial(t, target.addr)
-				defer c.close()
-				return c.roundTrip(http.MethodGet, "/small", nil, http.StatusOK)
-			}, func() {}
-		})
+		return measureCallers(t, target.pids, featureCallers, duration, sharedCallers(func(context.Context, int) error {
+			c := dial(t, target.addr)
+			defer c.close()
+			return c.roundTrip(http.MethodGet, "/small", nil, http.StatusOK)
+		}))
 	}
 	for _, row := range []struct {
 		name, title string

@@ -13,7 +13,9 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/figures"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // The lines of a page between which -page puts the table.
@@ -21,6 +23,9 @@ const (
 	tableBegin = "<!-- begin: make bench-features -->\n"
 	tableEnd   = "<!-- end: make bench-features -->\n"
 )
+
+// failedCell stands for each figure of a row without samples.
+const failedCell = "failed"
 
 // report prints the table for the manual, and the comparison with the programs of -against.
 func (table *featureTable) report(t *testing.T) {
@@ -32,9 +37,9 @@ func (table *featureTable) report(t *testing.T) {
 	for _, r := range table.results {
 		rows = append(rows, []string{
 			"`" + r.name + "`", r.title, r.formatSpeed(slimFaasContender), r.baselineTitle,
-			fmt.Sprintf("%.2f", r.samples.medianRatio(baselineContender, rateOf)),
+			r.formatRatio(baselineContender, rateOf),
 			fmt.Sprintf("%s (%s)", r.formatCPU(slimFaasContender), r.formatCPU(baselineContender)),
-			fmt.Sprintf("%.2f", r.samples.medianRatio(baselineContender, cpuMicros)),
+			r.formatRatio(baselineContender, cpuMicros),
 		})
 	}
 	text += formatMarkdownTable(rows)
@@ -56,9 +61,9 @@ func (table *featureTable) printComparison() {
 	for _, r := range table.results {
 		rows = append(rows, []string{
 			"`" + r.name + "`", r.formatSpeed(baseContender), r.formatSpeed(slimFaasContender),
-			fmt.Sprintf("%.2f", r.samples.medianRatio(baseContender, rateOf)),
+			r.formatRatio(baseContender, rateOf),
 			r.formatCPU(baseContender), r.formatCPU(slimFaasContender),
-			fmt.Sprintf("%.2f", r.samples.medianRatio(baseContender, cpuMicros)),
+			r.formatRatio(baseContender, cpuMicros),
 		})
 	}
 	fmt.Printf("\nBefore: the programs in %s\n", *baseBinDir)
@@ -82,7 +87,33 @@ func replaceTable(t *testing.T, path, text string) {
 	harness.Must(t, os.WriteFile(path, []byte(before+tableBegin+"\n"+text+"\n"+tableEnd+after), 0o644))
 }
 
+// summarize returns a row's ratios on one line, so that an interrupted run leaves them behind.
+func (r featureResult) summarize() string {
+	ratiosTo := func(contender, title string) string {
+		return fmt.Sprintf("speed %s, CPU %s against %s",
+			r.formatRatio(contender, rateOf), r.formatRatio(contender, cpuMicros), title)
+	}
+	summary := ratiosTo(baselineContender, "the baseline")
+	if *baseBinDir != "" {
+		summary += "; " + ratiosTo(baseContender, "the other build")
+	}
+	return summary
+}
+
+// formatRatio returns the median of the rounds' ratios to a contender, followed by their first and third quartile.
+func (r featureResult) formatRatio(contender string, metric func(sample) float64) string {
+	if r.samples == nil {
+		return failedCell
+	}
+	ratios := r.samples.ratios(contender, metric)
+	return fmt.Sprintf("%.2f (%.2f–%.2f)",
+		figures.Median(ratios), testkit.Percentile(ratios, 25), testkit.Percentile(ratios, 75))
+}
+
 func (r featureResult) formatSpeed(contender string) string {
+	if r.samples == nil {
+		return failedCell
+	}
 	rate := r.samples.median(contender, rateOf)
 	if r.isSequential {
 		return formatDuration(1e6 / rate)
@@ -91,6 +122,9 @@ func (r featureResult) formatSpeed(contender string) string {
 }
 
 func (r featureResult) formatCPU(contender string) string {
+	if r.samples == nil {
+		return failedCell
+	}
 	return formatDuration(r.samples.median(contender, cpuMicros))
 }
 

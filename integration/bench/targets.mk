@@ -8,8 +8,8 @@ AGAINST := $(if $(BASE),-against $(base_dir))
 bench: bench-queue bench-edge ## benchmark against other software on this machine (docs/reference/benchmarks.md)
 # These defaults keep a run of all rows under six minutes.
 feature_rounds = $(if $(filter file,$(origin ROUNDS)),3,$(ROUNDS))
-feature_length = $(if $(filter file,$(origin LENGTH)),400ms,$(LENGTH))
-bench-features: build $(BASE_BIN) ## time every feature beside a peer; ROWS=value,file-get, LENGTH=400ms, ROUNDS=3, BASE=REF or BEFORE=dir, UPDATE=1
+feature_length = $(if $(filter file,$(origin LENGTH)),200ms,$(LENGTH))
+bench-features: build $(BASE_BIN) ## time every feature beside a peer; ROWS=value,file-get, LENGTH=200ms, ROUNDS=3, BASE=REF or BEFORE=dir, UPDATE=1
 	@$(bench_test) -timeout 60m -run '^TestBenchFeatures$$' -args -rounds $(feature_rounds) -length $(feature_length) \
 	  -row '$(ROWS)' -command 'make bench-features ROUNDS=$(feature_rounds) LENGTH=$(feature_length)' \
 	  $(if $(BEFORE),-against '$(abspath $(BEFORE))',$(AGAINST)) \
