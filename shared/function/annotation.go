@@ -92,6 +92,7 @@ var (
 		AnnotationListen, AnnotationTCPAllowFrom, AnnotationTCPWakeOnData, AnnotationTCPProxyProtocol,
 		AnnotationSubscribeStream, AnnotationStreamMaxAge, AnnotationStreamMaxLength,
 		AnnotationIdleTimeout, AnnotationSchedules,
+		AnnotationMinIdleReplicas, AnnotationMinActiveReplicas, AnnotationAdmission,
 	}
 	keysReadElsewhere = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob",
@@ -165,8 +166,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	// default, and the last argument of atLeast is the unit, if any.
 	reader := annotationSet{annotations, diag}
 	spec := Default()
-	spec.ReplicasMin = reader.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))
-	spec.ReplicasAtStart = reader.whole(AnnotationReplicasAtStart, spec.ReplicasAtStart, atLeast(0, ""))
+	reader.readMinimums(&spec)
 	spec.TimeoutSecondBeforeSetReplicasMin = reader.readIdleTimeout(spec.TimeoutSecondBeforeSetReplicasMin)
 	spec.NumberParallelRequest = reader.whole(AnnotationNumberParallelRequest, spec.NumberParallelRequest, atLeast(1, ""))
 	spec.NumberParallelRequestPerPod = reader.whole(AnnotationNumberParallelRequestPerPod,
@@ -243,19 +243,21 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 		readConfiguration(text, &spec, diag)
 	}
 	if text, ok := reader.text(AnnotationSchedule); ok {
-		spec.Schedule = readSchedule(text, diag)
+		spec.Schedule = readSchedule(text, spec.TimeoutSecondBeforeSetReplicasMin, diag)
 	}
+	followsDemand := true
 	if text, ok := reader.text(AnnotationScale); ok {
-		spec.Scale = readScale(text, diag)
+		spec.Scale, followsDemand = readScale(text, diag)
 		if scale := spec.Scale; scale != nil && scale.Target != nil && scale.ReplicaMax != nil &&
 			*scale.ReplicaMax < max(spec.ReplicasMin, 1) {
 			diag.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d",
-				AnnotationReplicasMin, spec.ReplicasMin)
+				spec.ReplicasMinKey(), spec.ReplicasMin)
 		}
 	}
 	spec.ScheduledCalls = reader.readScheduledCalls(spec.TCPOnly)
 	spec.WakeGroup = reader.readWakeGroup()
 	spec.Group = reader.readGroup(&spec)
+	reader.applyAdmission(&spec, followsDemand)
 	return spec
 }
 

@@ -106,13 +106,16 @@ const (
 	maxScrapeIntervalMs = 300_000
 )
 
-// readScale parses the JSON of SlimFaas/Scale, and returns nil if it is null or not an object. The section
-// methods optionalWhole and decimal read an optional integer and a floating-point number.
-func readScale(text string, diag *diagnostics) *Scale {
+// readScale parses the JSON of SlimFaas/Scale, and returns nil if it is null or not an object. followsDemand is
+// false for HttpDemand: Disabled.
+func readScale(text string, diag *diagnostics) (_ *Scale, followsDemand bool) {
 	root, ok := parseJSONAnnotation(AnnotationScale, text, diag)
 	if !ok {
-		return nil
+		return nil, true
 	}
+	diag.tolerateProblemsOf("Auto applies", func() {
+		followsDemand = root.word("HttpDemand", "Auto", "Static", "Disabled") != "Disabled"
+	})
 	scale := Scale{
 		ReplicaMax: root.optionalWhole("ReplicaMax", atLeast(0, "")),
 		ScrapeIntervalMilliseconds: root.optionalWhole("ScrapeIntervalMilliseconds", bounds{
@@ -161,7 +164,7 @@ func readScale(text string, diag *diagnostics) *Scale {
 	scale.Behavior.ScaleDown = readDirection(behavior, "ScaleDown", defaultDown, fallbackWindowSeconds)
 	behavior.warnUnknownFields()
 	root.warnUnknownFields()
-	return &scale
+	return &scale, followsDemand
 }
 
 // defaultTargetWindowSeconds is the default scale-down stabilization window of a function that scales by a

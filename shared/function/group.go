@@ -56,12 +56,22 @@ func (a annotationSet) readGroup(spec *Specification) *Group {
 	if mode, _ := a.text(AnnotationSleepMode); strings.EqualFold(mode, "pause") {
 		refuse(AnnotationSleepMode, mode, "stop", "a paused container keeps its memory and devices")
 	}
-	if spec.ReplicasMin > 0 {
-		refuse(AnnotationReplicasMin, strconv.Itoa(spec.ReplicasMin), "0", "each member must stop for the others")
+	refuseMinimums := func(idleKey string, idle int, activeKey string, active int) {
+		if idle > 0 {
+			refuse(idleKey, strconv.Itoa(idle), "0", "each member must stop for the others")
+		}
+		if active > 1 {
+			refuse(activeKey, strconv.Itoa(active), "1", oneReplica)
+		}
 	}
-	if spec.ReplicasAtStart > 1 {
-		refuse(AnnotationReplicasAtStart, strconv.Itoa(spec.ReplicasAtStart), "1", oneReplica)
+	activeKey := AnnotationReplicasAtStart
+	if _, isSet := a.text(AnnotationMinActiveReplicas); isSet {
+		activeKey = AnnotationMinActiveReplicas
 	}
+	refuseMinimums(spec.ReplicasMinKey(), spec.ReplicasMin, activeKey, spec.ReplicasAtStart)
+	const rule = AnnotationSchedule + ".Default.ScaleDownTimeout[]."
+	idle, active := spec.HighestScheduledMinimums()
+	refuseMinimums(rule+"MinIdleReplicas", idle, rule+"MinActiveReplicas", active)
 	switch scale := spec.Scale; {
 	case scale == nil:
 	case scale.ReplicaMax != nil && *scale.ReplicaMax > 1:

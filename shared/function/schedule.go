@@ -1,6 +1,7 @@
 package function
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -8,9 +9,8 @@ import (
 	_ "time/tzdata" // container images have no zone files, and a host's may be outdated
 )
 
-// readSchedule parses the JSON of SlimFaas/Schedule. A section is one JSON object, and its method whole reads
-// an integer field.
-func readSchedule(text string, diag *diagnostics) Schedule {
+// readSchedule parses the JSON of SlimFaas/Schedule. idleSeconds is the idle timeout of a rule without a Value.
+func readSchedule(text string, idleSeconds int, diag *diagnostics) Schedule {
 	schedule := Default().Schedule
 	if strings.HasPrefix(text, "[") || strings.ContainsAny(text, "*@") {
 		diag.addWarning("%s only wakes a function by time of day; %s", AnnotationSchedule, scheduledCallsHint)
@@ -43,17 +43,19 @@ func readSchedule(text string, diag *diagnostics) Schedule {
 	}
 	for _, s := range rules.sections("ScaleDownTimeout") {
 		timeText := s.text("Time", "00:00")
-		timeoutSeconds := s.whole("Value", 0, atLeast(0, "seconds"))
+		rule := ScaleDownTimeout{
+			Value:             *cmp.Or(s.optionalWhole("Value", atLeast(0, "seconds")), &idleSeconds),
+			MinIdleReplicas:   readWindowMinimum(s, "MinIdleReplicas", "ReplicasMin"),
+			MinActiveReplicas: readWindowMinimum(s, "MinActiveReplicas", "ReplicasAtStart"),
+		}
 		s.warnUnknownFields()
 		minute, ok := parseMinuteOfDay(timeText)
 		if !ok {
 			s.reportInvalid("Time", timeText, "a local time from 00:00 to 23:59")
 			continue
 		}
-		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{
-			Time:  formatTimeOfDay(minute),
-			Value: timeoutSeconds,
-		})
+		rule.Time = formatTimeOfDay(minute)
+		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, rule)
 	}
 	if zone == "" && len(schedule.Default.WakeUp)+len(schedule.Default.ScaleDownTimeout) > 0 {
 		diag.addAdvice("%s has no TimeZoneID, so its times are those of London (%s), not UTC; set TimeZoneID",
@@ -125,34 +127,42 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 }
 
 // IdleTimeout returns how long the function may be idle at this time of day before it scales down to
-// ReplicasMin. A single ScaleDownTimeout applies from its time until midnight. If there are several, each
-// applies until the next one, even across midnight. No rule lasts into a day that Days leaves out.
+// ReplicasMin.
 func (s Specification) IdleTimeout(now time.Time) time.Duration {
-	timeout := time.Duration(s.TimeoutSecondBeforeSetReplicasMin) * time.Second
-	rules := s.Schedule.Default
-	if len(rules.ScaleDownTimeout) == 0 {
-		return timeout
+	if rule := s.Schedule.ruleAt(now); rule != nil {
+		return time.Duration(rule.Value) * time.Second
 	}
-	zone := s.Schedule.location()
+	return time.Duration(s.TimeoutSecondBeforeSetReplicasMin) * time.Second
+}
+
+// ruleAt returns the ScaleDownTimeout that applies at this time, or nil. A single one applies from its time until
+// midnight. If there are several, each applies until the next one, even across midnight. No rule lasts into a day that
+// Days leaves out.
+func (s Schedule) ruleAt(now time.Time) (current *ScaleDownTimeout) {
+	rules := s.Default
+	if len(rules.ScaleDownTimeout) == 0 {
+		return nil
+	}
+	zone := s.location()
 	today := now.In(zone).Weekday()
 	if !rules.appliesOn(today) {
-		return timeout
+		return nil
 	}
 	yesterday := (today + daysPerWeek - 1) % daysPerWeek
 	carriesOver := len(rules.ScaleDownTimeout) > 1 && rules.appliesOn(yesterday)
 	var latestAt time.Time
-	for _, rule := range rules.ScaleDownTimeout {
+	for i, rule := range rules.ScaleDownTimeout {
 		for _, at := range rules.nearbyOccurrences(now, rule.Time, zone) {
 			if at.Before(now) && at.After(latestAt) && (carriesOver || sameDay(at, now, zone)) {
 				latestAt = at
-				timeout = time.Duration(rule.Value) * time.Second
+				current = &rules.ScaleDownTimeout[i]
 			}
 		}
 	}
-	return timeout
+	return current
 }
 
-// NextScheduleChange returns the first instant after now at which the result of LastWake or IdleTimeout may
+// NextScheduleChange returns the first instant after now at which the result of LastWake, IdleTimeout or At may
 // change, or false if there is none.
 func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 	var next time.Time

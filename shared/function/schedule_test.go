@@ -19,12 +19,13 @@ func TestScheduleValidation(t *testing.T) {
 	}{
 		{"complete example",
 			`{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
-			"Europe/Paris", []string{"07:00", "21:00"}, []function.ScaleDownTimeout{{"07:00", 20}, {"21:00", 10}}, ""},
+			"Europe/Paris", []string{"07:00", "21:00"},
+			[]function.ScaleDownTimeout{{Time: "07:00", Value: 20}, {Time: "21:00", Value: 10}}, ""},
 		{"default zone", `{"Default":{"WakeUp":["7:5"," 08 : 00 "]}}`, "GB", []string{"07:05", "08:00"}, nil, ""},
 		{"nulls", `{"TimeZoneID":null,"Default":null}`, "GB", nil, nil, ""},
 		{"null lists", `{"TimeZoneID":"","Default":{"WakeUp":null,"ScaleDownTimeout":null}}`, "GB", nil, nil, ""},
 		{"defaults of a timeout", `{"Default":{"ScaleDownTimeout":[{}]}}`, "GB", nil,
-			[]function.ScaleDownTimeout{{"00:00", 0}}, ""},
+			[]function.ScaleDownTimeout{{Time: "00:00", Value: 300}}, ""},
 		{"unknown zone", `{"TimeZoneID":"Europe/Pariss"}`, "GB", nil, nil,
 			`SlimFaas/Schedule.TimeZoneID="Europe/Pariss": expected a time zone`},
 		{"zone of this machine", `{"TimeZoneID":"Local"}`, "GB", nil, nil, "a time zone"},
@@ -37,7 +38,7 @@ func TestScheduleValidation(t *testing.T) {
 		{"minute out of range", `{"Default":{"ScaleDownTimeout":[{"Time":"07:60","Value":1}]}}`, "GB", nil, nil,
 			"ScaleDownTimeout[0].Time"},
 		{"negative value", `{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":-1}]}}`, "GB", nil,
-			[]function.ScaleDownTimeout{{"07:00", 0}}, "seconds, at least 0"},
+			[]function.ScaleDownTimeout{{Time: "07:00", Value: 300}}, "seconds, at least 0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

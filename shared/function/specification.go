@@ -12,10 +12,12 @@ import "time"
 // in the function table, the list of functions that the leading scaler publishes to the edges. Fields must
 // therefore never be renamed, and their zero values must be harmless to older readers.
 type Specification struct {
-	// ReplicasMin is the replica count of an idle function, and ReplicasAtStart the count to which it is
-	// woken.
+	// ReplicasMin is the replica count of an idle function, and ReplicasAtStart the lowest count of an active one.
+	// At applies the schedule to both.
 	ReplicasMin     int `json:"ReplicasMin"`
 	ReplicasAtStart int `json:"ReplicasAtStart"`
+	// ReplicasMinFrom names the annotation that sets ReplicasMin, if that is not SlimFaas/ReplicasMin.
+	ReplicasMinFrom string `json:"ReplicasMinFrom,omitempty"`
 	// TimeoutSecondBeforeSetReplicasMin is the idle time in seconds after which the function scales down to
 	// ReplicasMin. Zero means immediately.
 	TimeoutSecondBeforeSetReplicasMin int `json:"TimeoutSecondBeforeSetReplicasMin"`
@@ -239,7 +241,7 @@ type RetryConfiguration struct {
 	RateLimit RateLimit `json:"RateLimit,omitempty"`
 }
 
-// Schedule wakes a function and changes its idle timeout by local time of day.
+// Schedule wakes a function and changes its idle timeout and minimums by local time of day.
 type Schedule struct {
 	TimeZoneID string        `json:"TimeZoneID"`
 	Default    ScheduleRules `json:"Default"`
@@ -259,6 +261,9 @@ type ScheduleRules struct {
 type ScaleDownTimeout struct {
 	Time  string `json:"Time"`
 	Value int    `json:"Value"`
+	// MinIdleReplicas and MinActiveReplicas replace ReplicasMin and ReplicasAtStart, unless they are nil.
+	MinIdleReplicas   *int `json:"MinIdleReplicas,omitempty"`
+	MinActiveReplicas *int `json:"MinActiveReplicas,omitempty"`
 }
 
 // Scale is the parsed SlimFaas/Scale annotation, which configures autoscaling by load or metrics.
