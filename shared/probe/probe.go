@@ -4,7 +4,6 @@
 package probe
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -41,6 +40,8 @@ type Prober struct {
 	// BodyTimeout limits the reading of a response's body, which may be an endless stream. If it is 0, only the
 	// context applies.
 	BodyTimeout time.Duration
+	// H2C is true if the replica's port for calls speaks HTTP/2 without TLS. Other ports get HTTP/1.1.
+	H2C bool
 }
 
 // StatusError is returned for an HTTP response whose status is not a success.
@@ -77,6 +78,7 @@ func (p Prober) Probe(ctx context.Context, host string, port int, health *functi
 	if health.None {
 		return nil
 	}
+	callPort := strconv.Itoa(port)
 	if health.Port > 0 {
 		port = health.Port
 	}
@@ -86,7 +88,11 @@ func (p Prober) Probe(ctx context.Context, host string, port int, health *functi
 		return fmt.Errorf("probing GET %s: %w", health.Path, err)
 	}
 	for range maxRedirects {
-		next, err := p.probeOnce(ctx, target, health)
+		send := sendHTTP1
+		if p.H2C && target.Port() == callPort {
+			send = sendH2C
+		}
+		next, err := p.probeOnce(ctx, target, health, send)
 		if err != nil || next == nil {
 			return err
 		}
@@ -100,7 +106,9 @@ const maxRedirects = 10
 
 // probeOnce probes a single URL. It returns the next URL if the response is a redirect to follow, and nil if
 // the result is final.
-func (p Prober) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
+func (p Prober) probeOnce(
+	ctx context.Context, target *url.URL, health *function.Health, send sendFunc,
+) (next *url.URL, err error) {
 	conn, err := p.dial(ctx, target.Host)
 	if err != nil {
 		return nil, err
@@ -110,7 +118,7 @@ func (p Prober) probeOnce(ctx context.Context, target *url.URL, health *function
 	if health.Path == "" {
 		return nil, nil
 	}
-	return p.probeHTTP(ctx, conn, target, health)
+	return p.probeHTTP(ctx, conn, target, health, send)
 }
 
 func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -133,7 +141,7 @@ func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 // probeHTTP sends a GET request for target on conn and checks the response. Its results are those of
 // probeOnce.
 func (p Prober) probeHTTP(
-	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health,
+	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health, send sendFunc,
 ) (next *url.URL, err error) {
 	// A deadline in the past interrupts blocked I/O when ctx is done.
 	interrupt := func() { _ = conn.SetDeadline(time.Unix(1, 0)) }
@@ -151,24 +159,11 @@ func (p Prober) probeHTTP(
 		}
 		request.Header.Set(name, value)
 	}
-	// A non-HTTP server may send a banner and close the connection before the request is written. The write
-	// error is ignored then, because the banner can still be read and shows that the server does not speak
-	// HTTP.
-	if err := request.Write(conn); err != nil && !isClosed(err) {
-		return nil, noResponseError(ctx, health, err)
-	}
 	limit := int64(maxResponseBytes)
 	if health.Contains != "" {
 		limit += maxSearchBytes
 	}
-	in := bufio.NewReader(io.LimitReader(conn, limit))
-	if err := expectHTTP(in); err != nil {
-		return nil, noResponseError(ctx, health, err)
-	}
-	response, err := http.ReadResponse(in, request)
-	for err == nil && response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols {
-		response, err = http.ReadResponse(in, request) // the final response follows the informational ones
-	}
+	response, err := send(conn, request, limit)
 	if err != nil {
 		return nil, noResponseError(ctx, health, err)
 	}

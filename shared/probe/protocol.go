@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"strconv"
 	"syscall"
@@ -21,6 +22,51 @@ var (
 	// in this way, but so does a port forwarder whose target does not listen yet.
 	ErrClosed = errors.New("the connection was closed without a response")
 )
+
+// H2CAdvice ends a message about ErrNotHTTP or ErrClosed.
+const H2CAdvice = "; if it speaks only HTTP/2, set HttpTransport.Protocol of SlimFaas/Configuration to H2c"
+
+// sendFunc sends a request on conn and returns its final response, of which it reads about maxBytes at most.
+type sendFunc func(conn net.Conn, request *http.Request, maxBytes int64) (*http.Response, error)
+
+func sendHTTP1(conn net.Conn, request *http.Request, maxBytes int64) (*http.Response, error) {
+	// A non-HTTP server may send a banner and close the connection before the request is written. The write
+	// error is ignored then, because the banner can still be read and shows that the server does not speak
+	// HTTP.
+	if err := request.Write(conn); err != nil && !isClosed(err) {
+		return nil, err
+	}
+	in := bufio.NewReader(io.LimitReader(conn, maxBytes))
+	if err := expectHTTP(in); err != nil {
+		return nil, err
+	}
+	response, err := http.ReadResponse(in, request)
+	for err == nil && response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols {
+		response, err = http.ReadResponse(in, request) // the final response follows the informational ones
+	}
+	return response, err
+}
+
+func sendH2C(conn net.Conn, request *http.Request, maxBytes int64) (*http.Response, error) {
+	response, err := WithH2C(&http.Transport{
+		DialContext:            func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		DisableCompression:     true,
+		MaxResponseHeaderBytes: maxResponseBytes,
+	}).RoundTrip(request)
+	if err != nil {
+		return nil, fmt.Errorf("over HTTP/2, since HttpTransport.Protocol is H2c: %w", err)
+	}
+	response.Body = http.MaxBytesReader(nil, response.Body, maxBytes)
+	return response, nil
+}
+
+// WithH2C returns a copy of transport that speaks only HTTP/2 without TLS.
+func WithH2C(transport *http.Transport) *http.Transport {
+	h2c := transport.Clone()
+	h2c.Protocols = &http.Protocols{}
+	h2c.Protocols.SetUnencryptedHTTP2(true)
+	return h2c
+}
 
 // expectHTTP waits for the first bytes of a response without consuming them. It returns at the first byte that
 // rules out HTTP/1, because a binary protocol may never send the end of a line.

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,5 +100,31 @@ func TestProbeIdleConnection(t *testing.T) {
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
+	}
+}
+
+func TestH2CAppliesToThePortForCalls(t *testing.T) {
+	t.Parallel()
+	start := func(isH2C bool) int {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.WriteString(w, r.Proto+" "+r.Host)
+		}))
+		server.Config.Protocols = &http.Protocols{}
+		server.Config.Protocols.SetUnencryptedHTTP2(isH2C)
+		server.Start()
+		t.Cleanup(server.Close)
+		return server.Listener.Addr().(*net.TCPAddr).Port
+	}
+	h2cPort, http1Port := start(true), start(false)
+	prober := Prober{H2C: true}
+	for port, proto := range map[int]string{0: "HTTP/2.0", h2cPort: "HTTP/2.0", http1Port: "HTTP/1.1"} {
+		health := &function.Health{Path: "/", Port: port, Headers: map[string]string{"Host": "app"}, Contains: proto + " app"}
+		if err := prober.Probe(t.Context(), "127.0.0.1", h2cPort, health); err != nil {
+			t.Errorf("probe of port %d = %v, want success over %s", port, err, proto)
+		}
+	}
+	err := prober.Probe(t.Context(), "127.0.0.1", http1Port, &function.Health{Path: "/"})
+	if err == nil || !strings.Contains(err.Error(), "HttpTransport.Protocol") {
+		t.Errorf("probe of an HTTP/1 server = %v, want an error that names HttpTransport.Protocol", err)
 	}
 }

@@ -97,9 +97,12 @@ func (f *Forwarder) dialReplica(
 	return conn, err != nil && (redial || isDialTimeout(err)), err
 }
 
-// open returns an idle or a new connection to the replica of x.
+// open returns an idle or a new connection to the replica of x. An upgrade always uses HTTP/1.1.
 func (f *Forwarder) open(ctx context.Context, x *exchange) (upstream.Exchange, error) {
 	if x.inbound == nil || upgradeProtocols(x.inbound) == "" {
+		if x.inbound != nil && x.lease.SpeaksH2C() {
+			return f.transport.OpenH2C(ctx, x.lease.Address, x.reusePolicy)
+		}
 		return f.transport.Open(ctx, x.lease.Address, x.reusePolicy)
 	}
 	// A dial would double this goroutine's stack to 16 KiB, and a tunnel keeps that stack until it closes.

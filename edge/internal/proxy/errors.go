@@ -65,6 +65,14 @@ func (x *exchange) tooLargeProblem(err *http.MaxBytesError) problem.Problem {
 	return storedrequest.SyncLimit(x.lease.Function.Spec().MaxBodySize, err.Limit).TooLargeProblem()
 }
 
+// h2cAdvice names the setting for a server that cannot read HTTP/1.1. It is empty if that would not change the call.
+func (x *exchange) h2cAdvice() string {
+	if x.lease.SpeaksH2C() || x.lease.IsWorker() || x.lease.UsesSecondaryPort() || x.replay != nil {
+		return ""
+	}
+	return "If the function speaks only HTTP/2, set HttpTransport.Protocol of SlimFaas/Configuration to H2c."
+}
+
 // writeError sends the caller a problem response for a call that got no response from its function. Nothing
 // must have been written to w yet.
 func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
@@ -133,9 +141,14 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Advice:     wire.Suggester{}.Command("explain", x.lease.Function.Name()) + " shows the state of the replicas.",
 		}
 		p.Advice = strings.TrimSpace(x.lease.Function.Diagnosis(x.Caller) + " " + p.Advice)
+	case errors.Is(err, upstream.ErrNotHTTP2):
+		p.Title = "Invalid response from function"
+		p.Detail = "The function does not speak HTTP/2."
+		p.Advice = "Remove HttpTransport.Protocol from SlimFaas/Configuration, or set SlimFaas/Port to its h2c port."
 	case errors.Is(err, upstream.ErrInvalidResponse): // not held against the replica: one bad request may cause this
 		p.Title = "Invalid response from function"
 		p.Detail = "The function ran, but its response is not valid HTTP and cannot be forwarded."
+		p.Advice = x.h2cAdvice()
 		if x.Caller != nil && x.Caller.May(access.SeeFailures) {
 			text := printable.String(err.Error())
 			p.Detail += " " + truncate.ValidPrefix(text, maxReasonBytes)
@@ -145,7 +158,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		if notice := x.lease.StopNotice(x.inbound.Context()); notice != "" {
 			p.Detail = notice + ". The function may have run, so the request was not retried."
 		} else {
-			p.Advice = "Check the function's logs."
+			p.Advice = strings.TrimSpace("Check the function's logs. " + x.h2cAdvice())
 		}
 	}
 	if replicaFailed {

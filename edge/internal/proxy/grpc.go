@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
-	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/grpcwire"
@@ -37,7 +35,7 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 	x.replay = f.newGRPCBody(x)
 	x.waitsForGRPCHeader = !x.lease.Function.Spec().HasExplicitSyncTimeout()
 	defer x.startHeaderTimer(cancel)()
-	resp, err := f.roundTripGRPC(ctx, r, x)
+	resp, err := f.roundTripGRPC(ctx, x)
 	x.replay.stopKeeping()
 	if err == nil {
 		defer func() { _ = resp.Body.Close() }()
@@ -130,12 +128,7 @@ func keepResetStatus(header http.Header, prefix string, err error) {
 
 // roundTripGRPC sends the call to the exchange's replica. It fails over to another if the dial fails, and sends the
 // call again if it is refused, as by a server that is recycling its connection.
-func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *exchange) (*http.Response, error) {
-	outHeader := make(http.Header, len(r.Header)+8) // leaves room for the forwarding headers
-	x.yieldHeaderFields(func(name, value string) { outHeader[name] = append(outHeader[name], value) })
-	if outHeader["User-Agent"] == nil {
-		outHeader["User-Agent"] = []string{""} // suppresses Go's default
-	}
+func (f *Forwarder) roundTripGRPC(ctx context.Context, x *exchange) (*http.Response, error) {
 	body, _ := x.replay.startAttempt() // the first one is always possible
 	for refusalCount := 0; ; {
 		if err := x.lease.UsePort(x.Port); err != nil {
@@ -144,7 +137,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 		// net/http does not report when it has connected, so release the permit that limits concurrent dials
 		// now. Passing true (the dial was delayed) keeps that limit from being raised.
 		x.lease.MarkConnected(true)
-		resp, err := f.transport.RoundTripGRPC(x.newGRPCRequest(ctx, outHeader, body))
+		resp, err := f.transport.RoundTripGRPC(x.newGRPCRequest(ctx, body))
 		if err == nil || ctx.Err() != nil {
 			return resp, err
 		}
@@ -174,26 +167,9 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 }
 
 // newGRPCRequest returns one attempt's request to the exchange's replica.
-func (x *exchange) newGRPCRequest(ctx context.Context, header http.Header, body io.ReadCloser) *http.Request {
-	path := x.Path
-	if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
-		path = "//" + x.lease.Address + path
-	}
-	return (&http.Request{
-		Method: x.inbound.Method,
-		URL: &url.URL{
-			Scheme:     "http",
-			Host:       x.lease.Address,
-			Opaque:     path,
-			RawQuery:   x.Query,
-			ForceQuery: x.ForceQuery,
-		},
-		Host:          x.upstreamHost(),
-		RemoteAddr:    x.inbound.RemoteAddr,
-		Proto:         "HTTP/2.0",
-		ProtoMajor:    2,
-		Header:        header,
-		ContentLength: x.inbound.ContentLength,
-		Body:          body,
-	}).WithContext(ctx)
+func (x *exchange) newGRPCRequest(ctx context.Context, body io.ReadCloser) *http.Request {
+	request := upstream.NewHTTP2Request(x.lease.Address, x.requestHeader(x.yieldHeaderFields))
+	request.RemoteAddr = x.inbound.RemoteAddr
+	request.Body = body
+	return request.WithContext(ctx)
 }

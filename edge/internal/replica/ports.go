@@ -116,6 +116,11 @@ func (l *Lease) UsePort(port *Port) error {
 	return nil
 }
 
+// SpeaksH2C reports whether the call's port is declared to speak HTTP/2 without TLS. Only a main port can be.
+func (l *Lease) SpeaksH2C() bool {
+	return l.Function.Spec().H2C && !l.usesSecondaryPort && !l.IsWorker()
+}
+
 // MarkTCPEstablished records that the replica has accepted a raw TCP connection, which from now on counts as a stream.
 // It ends the replica's warm-up, whose limit on open calls would block clients that keep their connections open.
 func (l *Lease) MarkTCPEstablished() {

@@ -148,6 +148,8 @@ type Target struct {
 	Function string
 	Spec     *function.Specification
 	Address  string // host:port
+	// SpeaksH2C is true if the port speaks HTTP/2 without TLS.
+	SpeaksH2C bool
 	// ReplicaStatus, if not nil, reports whether the replica may still be called.
 	ReplicaStatus interface{ Usable() bool }
 	// OnConnect, if not nil, is called when the replica has accepted the connection.
@@ -160,6 +162,7 @@ func TargetOf(lease *replica.Lease) Target {
 		Function:      lease.Function.Name(),
 		Spec:          lease.Function.Spec(),
 		Address:       lease.Address,
+		SpeaksH2C:     lease.SpeaksH2C(),
 		ReplicaStatus: lease.Replica,
 		OnConnect:     lease.MarkReached,
 	}

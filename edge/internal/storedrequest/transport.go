@@ -110,9 +110,14 @@ type sendState struct {
 
 func (t Transport) newSendState(target *Target, request *wire.StoredRequest, extraHeaders http.Header) *sendState {
 	return &sendState{
-		transport:     t.Upstream,
-		spec:          target.Spec,
-		peer:          upstream.Peer{Address: target.Address, Status: target.ReplicaStatus, OnConnect: target.OnConnect},
+		transport: t.Upstream,
+		spec:      target.Spec,
+		peer: upstream.Peer{
+			Address:   target.Address,
+			SpeaksH2C: target.SpeaksH2C,
+			Status:    target.ReplicaStatus,
+			OnConnect: target.OnConnect,
+		},
 		storedRequest: request,
 		extraHeaders:  extraHeaders,
 		body:          upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()},

@@ -71,7 +71,7 @@ func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Re
 // request must go to Serve.
 func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (proxy.Call, bool) {
 	policy := waitPolicyFor(r, info, callTimeout(info.Function.Spec()))
-	if r.Header["Upgrade"] != nil || !shouldWake(r, info) || policy.showWaitingPage {
+	if r.Header["Upgrade"] != nil || !shouldWake(r, info) || policy.showWaitingPage || info.Function.Spec().H2C {
 		return proxy.Call{}, false
 	}
 	var lease *replica.Lease

@@ -44,6 +44,7 @@ func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.Wait
 		if openProbes == 1 {
 			chosenProber = wq.waker.longTimeoutProber
 		}
+		chosenProber.H2C = wq.function.Spec().H2C
 		probeGoroutines.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()

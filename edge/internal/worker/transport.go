@@ -62,6 +62,13 @@ func (tr *Transport) Open(
 	return &relayedCall{Exchange: exchange, transport: tr, workerID: id, responseReady: make(chan struct{})}, nil
 }
 
+// OpenH2C implements upstream.Transport. address must not be that of a worker.
+func (tr *Transport) OpenH2C(
+	ctx context.Context, address string, reusePolicy upstream.ReusePolicy,
+) (upstream.Exchange, error) {
+	return tr.Replicas.OpenH2C(ctx, address, reusePolicy)
+}
+
 // RoundTripGRPC implements upstream.Transport. Workers do not support gRPC.
 func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {

@@ -23,7 +23,7 @@ const maxIdleChecksInFlight = 256
 
 // IdleChecker runs the idle check of one replica of the named function.
 type IdleChecker interface {
-	Check(ctx context.Context, name string, replica *orchestrator.Replica, check *function.IdleCheck) decide.IdleResult
+	Check(ctx context.Context, name string, replica *orchestrator.Replica, spec *function.Specification) decide.IdleResult
 }
 
 // idleChecks tracks the idle checks of one function's replicas. It is empty unless the function is to lose replicas,
@@ -144,7 +144,7 @@ func (t *leaderTerm) startIdleChecks(
 	if (!st.awaitsIdleChecks() && !st.turn.ChecksIdle) || st.scaleRequestInFlight || st.scaleOutcomeUnknown {
 		return time.Time{}
 	}
-	check, interval := st.idleChecks.check, decide.IdleCheckInterval(now, f.Spec)
+	interval := decide.IdleCheckInterval(now, f.Spec)
 	for _, c := range st.idleChecks.replicas {
 		dueAt := c.endedAt.Add(interval)
 		if c.CheckedAt.Before(st.turn.IdleCheckAfter) || c.CheckedAt.Before(maxTime(st.drain.Progress(c.id))) {
@@ -160,7 +160,7 @@ func (t *leaderTerm) startIdleChecks(
 		t.idleChecksInFlight++
 		t.tasks.Go(func() {
 			defer cancel()
-			result := t.IdleChecker.Check(checkCtx, f.Name, replica, check)
+			result := t.IdleChecker.Check(checkCtx, f.Name, replica, f.Spec)
 			t.deliverResult(ctx, taskResult{idleCheck: &idleCheckReport{target: c, startedAt: now, result: result}})
 		})
 	}

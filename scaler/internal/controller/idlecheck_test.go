@@ -27,7 +27,7 @@ type scriptedChecker struct {
 }
 
 func (c *scriptedChecker) Check(
-	_ context.Context, _ string, replica *orchestrator.Replica, _ *function.IdleCheck,
+	_ context.Context, _ string, replica *orchestrator.Replica, _ *function.Specification,
 ) decide.IdleResult {
 	time.Sleep(time.Millisecond) // advances the synctest clock, so that a check ends after it began
 	c.mu.Lock()

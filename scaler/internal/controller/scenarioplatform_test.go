@@ -219,7 +219,7 @@ func (s *scenario) LastWakes() map[string]time.Time { return s.lastWakeAt }
 
 // Check implements IdleChecker.
 func (s *scenario) Check(
-	_ context.Context, name string, _ *orchestrator.Replica, _ *function.IdleCheck,
+	_ context.Context, name string, _ *orchestrator.Replica, _ *function.Specification,
 ) decide.IdleResult {
 	if time.Now().Before(s.workload(name).busyUntil) {
 		return decide.IdleResult{Outcome: decide.IdleBusy, Reason: "it is working"}

@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/probe"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
@@ -40,6 +41,8 @@ var transport = &http.Transport{
 	MaxResponseHeaderBytes: maxResponseBytes,
 }
 
+var h2cTransport = probe.WithH2C(transport)
+
 // Checker runs idle checks. It is safe for concurrent use.
 type Checker struct {
 	// CPU is nil if the orchestrator does not measure CPU time.
@@ -48,8 +51,9 @@ type Checker struct {
 
 // Check finds out whether a replica of the named function is idle.
 func (c Checker) Check(
-	ctx context.Context, name string, replica *orchestrator.Replica, check *function.IdleCheck,
+	ctx context.Context, name string, replica *orchestrator.Replica, spec *function.Specification,
 ) decide.IdleResult {
+	check := spec.IdleCheck
 	if check.HasUnknownField {
 		return decide.IdleResult{Outcome: decide.IdleUnsupported, Reason: "it has an unknown field"}
 	}
@@ -60,7 +64,7 @@ func (c Checker) Check(
 	if check.Path == "" || result.Outcome >= decide.IdleBusy {
 		return result
 	}
-	if response := checkHTTP(ctx, replica, check); response.Outcome > result.Outcome {
+	if response := checkHTTP(ctx, replica, spec); response.Outcome > result.Outcome {
 		result.Outcome = response.Outcome
 		result.Reason = response.Reason
 	}
@@ -118,7 +122,8 @@ func (c Checker) measureCPU(ctx context.Context, name string, replica *orchestra
 }
 
 // checkHTTP sends the check's request to the replica and judges the response.
-func checkHTTP(ctx context.Context, replica *orchestrator.Replica, check *function.IdleCheck) decide.IdleResult {
+func checkHTTP(ctx context.Context, replica *orchestrator.Replica, spec *function.Specification) decide.IdleResult {
+	check := spec.IdleCheck
 	address, err := replicaAddress(replica, check.Port)
 	if err != nil {
 		return failed("%v", err)
@@ -138,7 +143,11 @@ func checkHTTP(ctx context.Context, replica *orchestrator.Replica, check *functi
 		}
 		request.Header.Set(name, value)
 	}
-	response, err := transport.RoundTrip(request)
+	roundTripper := transport
+	if spec.H2C && (check.Port == 0 || check.Port == int(replica.Ports[0])) {
+		roundTripper = h2cTransport
+	}
+	response, err := roundTripper.RoundTrip(request)
 	if err != nil {
 		return failed("%s %s", label, describeError(ctx, err, check.Timeout))
 	}

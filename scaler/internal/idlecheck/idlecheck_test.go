@@ -80,17 +80,41 @@ func TestOnlyACompleteSuccessfulResponseMeansIdle(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := idlecheck.Checker{}.Check(t.Context(), "f", startReplica(t, c.handler), &function.IdleCheck{
+			got := idlecheck.Checker{}.Check(t.Context(), "f", startReplica(t, c.handler), specWith(&function.IdleCheck{
 				Path:        "/status?key=" + secret,
 				Headers:     map[string]string{"host": "app", "X-Key": secret},
 				Contains:    "idle",
 				NotContains: "working",
 				Timeout:     cmp.Or(c.timeout, time.Minute),
-			})
+			}))
 			if got.Outcome != c.want || !strings.Contains(got.Reason, c.reason) || strings.Contains(got.Reason, secret) {
 				t.Errorf("got %+v, want outcome %d with %q and no secret", got, c.want, c.reason)
 			}
 		})
+	}
+}
+
+func specWith(check *function.IdleCheck) *function.Specification {
+	return &function.Specification{IdleCheck: check}
+}
+
+func TestH2CAppliesToThePortForCalls(t *testing.T) {
+	t.Parallel()
+	writeProto := func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Proto) }
+	server := httptest.NewUnstartedServer(http.HandlerFunc(writeProto))
+	server.Config.Protocols = &http.Protocols{}
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Start()
+	defer server.Close()
+	callPort := server.Listener.Addr().(*net.TCPAddr).Port
+	replica := &orchestrator.Replica{Host: "127.0.0.1", Ports: []uint32{uint32(callPort)}}
+	otherPort := int(startReplica(t, writeProto).Ports[0])
+	for port, proto := range map[int]string{0: "HTTP/2.0", callPort: "HTTP/2.0", otherPort: "HTTP/1.1"} {
+		spec := specWith(&function.IdleCheck{Path: "/", Port: port, Contains: proto, Timeout: time.Minute})
+		spec.H2C = true
+		if got := (idlecheck.Checker{}).Check(t.Context(), "f", replica, spec); got.Outcome != decide.IdlePassed {
+			t.Errorf("check of port %d = %+v, want it to pass over %s", port, got, proto)
+		}
 	}
 }
 
@@ -101,7 +125,7 @@ func TestPortMustBeTheReplicasOwn(t *testing.T) {
 	check := &function.IdleCheck{Path: "/", Port: int(statusPort), Timeout: time.Minute}
 	expect := func(description string, want decide.IdleOutcome) {
 		t.Helper()
-		if got := (idlecheck.Checker{}).Check(t.Context(), "f", replica, check); got.Outcome != want {
+		if got := (idlecheck.Checker{}).Check(t.Context(), "f", replica, specWith(check)); got.Outcome != want {
 			t.Errorf("%s: got %+v, want outcome %d", description, got, want)
 		}
 	}
@@ -143,7 +167,7 @@ func TestCPUBelow(t *testing.T) {
 			"platform has no meter": {nil, "/", decide.IdleUnsupported},
 		} {
 			got := idlecheck.Checker{CPU: c.meter}.Check(t.Context(), "f", &orchestrator.Replica{},
-				&function.IdleCheck{CPUBelow: 5, Path: c.path})
+				specWith(&function.IdleCheck{CPUBelow: 5, Path: c.path}))
 			if got.Outcome != c.want {
 				t.Errorf("%s: got %+v, want outcome %d", name, got, c.want)
 			}
@@ -156,7 +180,7 @@ func TestMisspeltFieldNeverMeansIdle(t *testing.T) {
 	spec, _ := function.Parse("f", map[string]string{function.AnnotationIdleCheck: `{"cpuBelow": "5%", "Path": "/"}`})
 	checker := idlecheck.Checker{CPU: steadyCPU{time.Now(), 0, nil}}
 	var state decide.ReplicaIdleState
-	state.Record(time.Now(), checker.Check(t.Context(), "f", &orchestrator.Replica{}, spec.IdleCheck))
+	state.Record(time.Now(), checker.Check(t.Context(), "f", &orchestrator.Replica{}, &spec))
 	if state.MayStop(time.Now().Add(24*time.Hour), spec.IdleCheck) {
 		t.Errorf("the replica may stop: %+v", state)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -161,7 +160,7 @@ func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *
 			}
 		}
 		wg.Go(func() {
-			job.scrapeAll(ctx, now, interval, retention, m.instrumentedScrape(t.client), endpoints, noEndpointsReason)
+			job.scrapeAll(ctx, now, interval, retention, m.instrumentedScrape(t), endpoints, noEndpointsReason)
 		})
 	}
 	wg.Wait()
@@ -171,8 +170,12 @@ func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *
 type scrapeFunc func(ctx context.Context, target endpoint, neededSeries selectors) ([]sample, error)
 
 // instrumentedScrape returns a scrapeFunc that records its duration and outcome in m.scrapeStats.
-func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
+func (m *functionMetrics) instrumentedScrape(t *Triggers) scrapeFunc {
 	return func(ctx context.Context, target endpoint, neededSeries selectors) ([]sample, error) {
+		client := t.client
+		if target.speaksH2C {
+			client = t.h2cClient
+		}
 		startedAt := time.Now()
 		samples, err := scrape(ctx, client, target, neededSeries)
 		m.scrapeStatsMu.Lock()
@@ -333,6 +336,7 @@ func replicaEndpoints(f *workload.Function, useReplicaPort bool) (endpoints []en
 	if !useReplicaPort && (err != nil || port == 0) {
 		return nil, "its annotation prometheus.io/port is not a valid port"
 	}
+	scheme := cmp.Or(strings.ToLower(annotation("scheme")), "http")
 	path := "/" + strings.TrimPrefix(cmp.Or(annotation("path"), "/metrics"), "/")
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
@@ -345,7 +349,8 @@ func replicaEndpoints(f *workload.Function, useReplicaPort bool) (endpoints []en
 		}
 		host := net.JoinHostPort(r.Host, strconv.FormatUint(replicaPort, 10))
 		endpoints = append(endpoints, endpoint{
-			url:        cmp.Or(strings.ToLower(annotation("scheme")), "http") + "://" + host + path,
+			url:        scheme + "://" + host + path,
+			speaksH2C:  f.Spec.H2C && scheme == "http" && len(r.Ports) > 0 && replicaPort == uint64(r.Ports[0]),
 			targetName: r.Name,
 			targetLabels: []labels.Label{
 				{Name: "pod", Value: r.Name}, {Name: "instance", Value: host}, {Name: "app", Value: f.Name},

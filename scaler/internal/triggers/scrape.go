@@ -18,6 +18,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/textparse"
+
+	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
 // Limits of one scrape, as in SlimFaas for .NET. A response that exceeds one is rejected entirely, because a
@@ -48,6 +50,13 @@ func newClient(allowLoopback bool) *http.Client {
 	}
 }
 
+// newH2CClient is like newClient, for replicas that speak HTTP/2 without TLS.
+func newH2CClient(allowLoopback bool) *http.Client {
+	client := newClient(allowLoopback)
+	client.Transport = probe.WithH2C(client.Transport.(*http.Transport))
+	return client
+}
+
 // checkScrapeAddress rejects link-local addresses, where cloud metadata services expose credentials, and,
 // unless allowLoopback is set, this machine's own addresses.
 func checkScrapeAddress(address string, allowLoopback bool) error {
@@ -72,6 +81,7 @@ type endpoint struct {
 	url          string
 	targetName   string // name of the replica or external source
 	targetLabels []labels.Label
+	speaksH2C    bool
 }
 
 // scrape fetches an endpoint and returns the samples that match neededSeries.

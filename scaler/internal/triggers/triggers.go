@@ -67,7 +67,7 @@ type Options struct {
 // Triggers evaluates the triggers of all functions. It is safe for concurrent use.
 type Triggers struct {
 	Options
-	client            *http.Client
+	client, h2cClient *http.Client
 	totalStoredPoints atomic.Int64
 	readingsChanged   atomic.Bool   // since OnReadingsChanged was last called
 	querySlots        chan struct{} // semaphore for queries; leaves half of the CPUs for wakes
@@ -84,6 +84,7 @@ func New(options Options) *Triggers {
 	return &Triggers{
 		Options:         options,
 		client:          newClient(options.ReplicasAreLocal),
+		h2cClient:       newH2CClient(options.ReplicasAreLocal),
 		functions:       map[string]*trackedFunction{},
 		querySlots:      make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		fastScrapeSlots: make(chan struct{}, maxConcurrentFunctions),
@@ -115,6 +116,7 @@ func (t *Triggers) Run(ctx context.Context) {
 	defer func() {
 		refreshes.Wait()
 		t.client.CloseIdleConnections()
+		t.h2cClient.CloseIdleConnections()
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		for _, f := range t.functions {

@@ -30,8 +30,7 @@ var (
 
 // requestDefaultPath requests the path of check. If both that and madeUpPath return 500, the error wraps
 // errEveryPathFails.
-func requestDefaultPath(ctx context.Context, host string, port int, check function.Health) error {
-	p := prober
+func requestDefaultPath(ctx context.Context, p probe.Prober, host string, port int, check function.Health) error {
 	p.BodyTimeout = check.Timeout
 	err := p.Probe(ctx, host, port, &check)
 	check.Path = madeUpPath
@@ -110,14 +109,14 @@ func (m *monitor) newDefaultPathProbe(host string, port int) func(context.Contex
 		m.pendingProbes[port] = &pendingProbe{}
 	}
 	pending := m.pendingProbes[port]
-	check := m.health.check
+	prober, check := m.prober(), m.health.check
 	resendDelay := check.Timeout
 	if m.health.ready {
 		resendDelay = defaultPathProbeInterval
 	}
 	return func(ctx context.Context) error {
 		return pending.await(ctx, resendDelay, func(ctx context.Context) error {
-			return requestDefaultPath(ctx, host, port, check)
+			return requestDefaultPath(ctx, prober, host, port, check)
 		})
 	}
 }

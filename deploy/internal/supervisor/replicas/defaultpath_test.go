@@ -33,7 +33,7 @@ func TestOnly500OfEveryPathIsInconclusive(t *testing.T) {
 			_ = http.NewResponseController(w).Flush()
 			<-r.Context().Done() // an endless body must not delay the result
 		}))
-		err := requestDefaultPath(t.Context(), "127.0.0.1", server.Listener.Addr().(*net.TCPAddr).Port,
+		err := requestDefaultPath(t.Context(), probe.Prober{}, "127.0.0.1", server.Listener.Addr().(*net.TCPAddr).Port,
 			function.Health{Path: "/health", Timeout: time.Millisecond})
 		server.Close()
 		if want := c.health == 500 && c.other == 500; errors.Is(err, errEveryPathFails) != want {

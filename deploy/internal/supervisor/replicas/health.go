@@ -148,7 +148,7 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 		return err.Error() + "; it may still be starting" // a development server compiles before its first response
 	case h.check.Path != "" &&
 		(errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
-		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"
+		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}" + probe.H2CAdvice
 	}
 	return err.Error()
 }
@@ -182,5 +182,7 @@ func (h *healthState) probeInterval(now time.Time) time.Duration {
 	return lateStartupProbeInterval
 }
 
-// prober sends the health probes of all replicas.
-var prober = probe.Prober{UserAgent: "slimfaas-local"}
+// prober returns the sender of the replica's health probes.
+func (m *monitor) prober() probe.Prober {
+	return probe.Prober{UserAgent: "slimfaas-local", H2C: m.workload.fn.Spec.H2C}
+}

@@ -5,29 +5,27 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// hookClient calls shutdown hooks: the URLs of a function that get a POST before it is stopped. It uses no
-// keep-alive, redirects or proxy.
-var hookClient = &http.Client{
-	Transport:     &http.Transport{DisableKeepAlives: true},
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
-
-// postHook calls a shutdown hook. Any 2xx or 3xx status is a success.
-func postHook(ctx context.Context, url string, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// postHook calls the shutdown hook of fn: a URL that gets a POST before the process is stopped. Any 2xx or 3xx status
+// is a success. It uses no keep-alive, redirects or proxy.
+func postHook(ctx context.Context, url string, fn *manifest.Function) error {
+	transport := &http.Transport{DisableKeepAlives: true}
+	if fn.Spec.H2C {
+		transport = probe.WithH2C(transport)
+	}
+	ctx, cancel := context.WithTimeout(ctx, fn.Shutdown.Timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
 	if err != nil {
 		return fmt.Errorf("calling %s: %w", url, err)
 	}
-	res, err := hookClient.Do(req)
+	res, err := transport.RoundTrip(req)
 	if err != nil {
-		return err // already includes the method and URL
+		return fmt.Errorf("calling %s: %w", url, err)
 	}
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, 4096) // only the status matters

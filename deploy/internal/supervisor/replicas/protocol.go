@@ -142,6 +142,7 @@ func (m *monitor) newForwarderProbe(now time.Time, host string, port int) func(c
 		m.firstForwarderProbeAt = now
 	}
 	mayBeDialing := now.Sub(m.firstForwarderProbeAt) < maxForwarderDialTime
+	prober := m.prober()
 	return func(ctx context.Context) error {
 		if err := prober.ProbeIdleConnection(ctx, host, port, minConnectionLifetime); err != nil || !mayBeDialing {
 			return err
@@ -185,6 +186,7 @@ func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Co
 	if m.health.usesDefaultPath && check.Path != "" {
 		return m.newDefaultPathProbe(host, port)
 	}
+	prober := m.prober()
 	return func(ctx context.Context) error { return prober.Probe(ctx, host, port, &check) }
 }
 

@@ -245,7 +245,7 @@ func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process
 		hookDone := make(chan struct{})
 		hook.Go(func() {
 			defer close(hookDone)
-			if err := postHook(ctx, hookURL, fn.Shutdown.Timeout); err != nil {
+			if err := postHook(ctx, hookURL, &fn); err != nil {
 				f.opts.Log.Warn("shutdown hook failed", "replica", r.name, "err", err)
 			}
 		})

@@ -4,7 +4,7 @@
 //
 // Pool has its own HTTP/1.1 client, in which the goroutine that serves the caller also does the upstream I/O.
 // http.Transport needs two more goroutines and a dozen channel operations, which are a large part of the cost of a
-// proxied call. Only gRPC, which needs HTTP/2, uses net/http.
+// proxied call. Only HTTP/2, for gRPC and for functions that declare h2c, uses net/http.
 //
 // The standard httputil.ReverseProxy has the same cost, rewrites some paths, and has to guess whether a request was
 // sent. Here, http.ReadResponse parses all but the simplest responses. The price is that we maintain an HTTP/1.1
@@ -28,15 +28,15 @@
 // Closing all of these normally would use up the local ports at 470 a second, and some servers log every reset. So
 // after a burst of 1,000, only those beyond 100 a second are reset.
 //
-// # gRPC
+// # HTTP/2
 //
-// gRPC connections have a pool of our own, because http.Transport hides why a call failed and repeats some calls that
+// HTTP/2 connections have a pool of our own, because http.Transport hides why a call failed and repeats some calls that
 // may have run. A connection carries the calls of one client connection at a time, since one unread request can use up
-// the window that the replica grants to the whole connection.
+// the window that the replica grants to the whole connection. An Exchange shares its connection with no other call.
 //
-// A call's body is read only after the replica's SETTINGS frame has arrived. That first read ends the default timeouts,
-// so a gRPC content type lifts no limit for a function that does not speak HTTP/2. A GOAWAY is recognized by the text
-// of Go's error, which a test checks.
+// A gRPC call's body is read only after the replica's SETTINGS frame has arrived. That first read ends the default
+// timeouts, so a gRPC content type lifts no limit for a function that does not speak HTTP/2. A GOAWAY is recognized by
+// the text of Go's error, which a test checks.
 //
 // # Connections that are closed
 //

@@ -1,8 +1,11 @@
 package upstream
 
 import (
+	"cmp"
 	"io"
 	"net/http"
+	"net/url"
+	"strings"
 	"sync"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
@@ -21,7 +24,7 @@ const (
 	maxFrameBytes = 16 << 10
 )
 
-// newHTTP2Transport returns the cleartext HTTP/2 (h2c) transport for gRPC calls. It sends no PINGs, because
+// newHTTP2Transport returns the cleartext HTTP/2 (h2c) transport. It sends no PINGs, because
 // gRPC servers treat more than one in five minutes as abuse and close the connection with all its calls. TCP
 // keep-alive detects dead hosts instead.
 func newHTTP2Transport(o Options) *http.Transport {
@@ -38,6 +41,32 @@ func newHTTP2Transport(o Options) *http.Transport {
 			MaxReceiveBufferPerConnection: connWindow,
 			MaxReadFrameSize:              maxFrameBytes,
 		},
+	}
+}
+
+// NewHTTP2Request returns the request for h to the replica at address, without its body and trailers.
+func NewHTTP2Request(address string, h RequestHeader) *http.Request {
+	const usualFieldCount = 16 // with the forwarding headers
+	fields := make(http.Header, usualFieldCount)
+	if h.YieldFields != nil {
+		h.YieldFields(fields.Add)
+	}
+	if fields["User-Agent"] == nil {
+		fields["User-Agent"] = []string{""} // suppresses Go's default
+	}
+	host := cmp.Or(h.Host, address)
+	target := string(appendTarget(make([]byte, 0, 128), h.Target))
+	if strings.HasPrefix(target, "//") { // net/url would take what follows for a host; net/http removes this one again
+		target = "//" + host + target
+	}
+	return &http.Request{
+		Method:        h.Method,
+		URL:           &url.URL{Scheme: "http", Host: address, Opaque: target},
+		Host:          host,
+		Proto:         "HTTP/2.0",
+		ProtoMajor:    2,
+		Header:        fields,
+		ContentLength: h.ContentLength,
 	}
 }
 
@@ -68,7 +97,7 @@ func (p *Pool) connForGRPC(request *http.Request) (c *http2Conn, release func(),
 		c = newHTTP2Conn(b)
 		return c, func() { _ = c.client.Close() }, p.http2.connect(request.Context(), c)
 	}
-	c, err = p.http2.acquire(request.Context(), b)
+	c, err = p.http2.acquire(request.Context(), b, ReuseAny)
 	// The next caller would have to wait behind the data that an evicted stream has left in the connection.
 	return c, func() { p.http2.release(c, !stall.WasEvicted(request.Context())) }, err
 }

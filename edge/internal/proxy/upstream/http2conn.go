@@ -27,6 +27,7 @@ type cappedSettingsConn struct {
 	net.Conn
 	meter                 *stall.Meter // reads Conn after the first frame; may be nil
 	onSettings            func()       // called once, when net/http has applied the replica's first SETTINGS frame
+	onOtherProtocol       func()       // called instead if the first frame is something else
 	onClose               func()
 	firstFrame            *bytes.Reader // what is left to read of it; nil before it has arrived
 	hasUnreportedSettings bool
@@ -41,6 +42,9 @@ func (c *cappedSettingsConn) Read(p []byte) (int, error) {
 		c.firstFrame = bytes.NewReader(frame)
 		c.hasUnreportedSettings = len(frame) == frameHeaderBytes+int(binary.BigEndian.Uint32(frame)>>8) &&
 			frame[3] == frameTypeSettings
+		if !c.hasUnreportedSettings {
+			c.onOtherProtocol()
+		}
 	}
 	if c.firstFrame.Len() > 0 {
 		return c.firstFrame.Read(p)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/stall"
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
@@ -28,8 +29,11 @@ type http2Pool struct {
 	isClosed      bool
 }
 
-// borrower is a client connection that has calls to a replica.
-type borrower struct{ client, replica string }
+// borrower is a client that has calls to a replica.
+type borrower struct {
+	client  any // the address of a gRPC caller's connection, or an *http2Exchange
+	replica string
+}
 
 // http2Conn is a connection of an http2Pool.
 type http2Conn struct {
@@ -39,6 +43,8 @@ type http2Conn struct {
 	speaksHTTP2 chan struct{}   // closed when the replica's SETTINGS are in effect
 	closed      context.Context // done when the connection has closed, or its dial has failed
 	markClosed  context.CancelCauseFunc
+	// speaksOtherProtocol is set if the replica's first bytes are no SETTINGS frame.
+	speaksOtherProtocol atomic.Bool
 
 	// These are guarded by http2Pool.mu.
 	borrower  borrower
@@ -61,10 +67,10 @@ func newHTTP2Conn(b borrower) *http2Conn {
 }
 
 // acquire returns a connection with room for one call. Pass it to release when the call has ended.
-func (p *http2Pool) acquire(ctx context.Context, b borrower) (*http2Conn, error) {
+func (p *http2Pool) acquire(ctx context.Context, b borrower, reuse ReusePolicy) (*http2Conn, error) {
 	for {
 		p.mu.Lock()
-		c, isReserved := p.reserve(b)
+		c, isReserved := p.reserve(b, reuse)
 		if c == nil {
 			c = newHTTP2Conn(b)
 			p.lent[b] = append(p.lent[b], c)
@@ -96,8 +102,8 @@ func (p *http2Pool) acquire(ctx context.Context, b borrower) (*http2Conn, error)
 
 // reserve reserves a stream on one of the borrower's connections, or on an idle one. Otherwise it returns a connection
 // that the borrower is still setting up, or nil. p.mu must be held.
-func (p *http2Pool) reserve(b borrower) (c *http2Conn, isReserved bool) {
-	if !p.guard.AdmitReuse(b.replica) {
+func (p *http2Pool) reserve(b borrower, reuse ReusePolicy) (c *http2Conn, isReserved bool) {
+	if reuse == ReuseNever || !p.guard.AdmitReuse(b.replica) {
 		return nil, false
 	}
 	for _, c := range p.lent[b] {
@@ -155,10 +161,11 @@ func (o Options) dialHTTP2(ctx context.Context, network, address string) (net.Co
 	conn = rawsocket.Wrap(conn)
 	c.meter = stall.NewReplicaMeter(ctx, conn)
 	return &cappedSettingsConn{
-		Conn:       &batchingConn{Conn: conn},
-		meter:      c.meter,
-		onSettings: func() { close(c.speaksHTTP2) },
-		onClose:    func() { c.markClosed(nil) },
+		Conn:            &batchingConn{Conn: conn},
+		meter:           c.meter,
+		onSettings:      func() { close(c.speaksHTTP2) },
+		onOtherProtocol: func() { c.speaksOtherProtocol.Store(true) },
+		onClose:         func() { c.markClosed(nil) },
 	}, nil
 }
 

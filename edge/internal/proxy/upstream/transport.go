@@ -15,6 +15,8 @@ type Transport interface {
 	// Open starts an exchange with the replica at address. A *DialError means that the replica could not be
 	// reached and nothing was sent.
 	Open(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error)
+	// OpenH2C is like Open for a replica that speaks HTTP/2 without TLS. The request must not ask for an upgrade.
+	OpenH2C(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error)
 	// RoundTripGRPC sends a request over HTTP/2 to the host in its URL. It reports dial failures as Open
 	// does. It first reads the request's body when the replica has accepted the call, that is, when the header is
 	// sent and the replica has shown that it speaks HTTP/2. See also IsRefusal.

@@ -65,6 +65,7 @@ type Checks struct {
 	isProbeFromLabel      bool
 	probeEarly            bool // SlimFaas/ProbeEarly: check readiness often during startup
 	probeIgnoresRedirects bool // fallbackProbe follows no redirects, like the health check that it came from
+	speaksH2C             bool
 }
 
 // ReadChecks reads the engine's health status. It also finds out how to detect readiness before the engine's first
@@ -74,6 +75,7 @@ func ReadChecks(inspected *container.InspectResponse, spec *function.Specificati
 		Probe:            spec.Health,
 		isProbeFromLabel: spec.Health != nil,
 		probeEarly:       spec.ProbeEarly,
+		speaksH2C:        spec.H2C,
 	}
 	check := inspected.Config.Healthcheck
 	if check == nil || len(check.Test) == 0 || check.Test[0] == "NONE" {
@@ -150,5 +152,5 @@ func (c *Checks) healthDetail() string {
 
 func (c *Checks) newProber() probe.Prober {
 	// The Stays field means "do not follow redirects".
-	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: c.probeIgnoresRedirects}
+	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: c.probeIgnoresRedirects, H2C: c.speaksH2C}
 }
