@@ -12,6 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica/staleaddr"
 	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/util/rawsocket"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 )
 
@@ -40,6 +41,18 @@ func (e *DialError) Timeout() bool {
 	return errors.As(e.err, &netErr) && netErr.Timeout()
 }
 
+// dial opens an HTTP/1 connection. A failure is a *DialError.
+func (p *Pool) dial(ctx context.Context, address string) (net.Conn, error) {
+	if p.options.Dial == nil {
+		return dial(ctx, p.options.Guard, "tcp", address)
+	}
+	conn, err := p.options.Dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, &DialError{err}
+	}
+	return conn, nil
+}
+
 // dial connects to a replica. A failure is a *DialError.
 func dial(ctx context.Context, guard *staleaddr.Guard, network, address string) (net.Conn, error) {
 	dialer := socket.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
@@ -58,7 +71,7 @@ func dial(ctx context.Context, guard *staleaddr.Guard, network, address string) 
 func handshakeTLS(ctx context.Context, tcpConn net.Conn, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, RedialTimeout)
 	defer cancel()
-	conn := tls.Client(tcpConn, config)
+	conn := tls.Client(rawsocket.Wrap(tcpConn), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = tcpConn.Close()
 		return nil, &DialError{err}
