@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/deliverconn"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
@@ -33,6 +34,8 @@ const token = "the-token"
 type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
+	// isPreviousRelease makes the nodes serve delivery streams only as the Deliver RPC.
+	isPreviousRelease bool
 
 	mu              sync.Mutex // guards the fields below
 	leader          *fakeNode  // nil if there is no leader
@@ -40,7 +43,7 @@ type fakeCluster struct {
 	raftIndex       uint64
 }
 
-// fakeNode is one node behind a fault-injecting proxy. Like a real node, it serves HTTP/2.
+// fakeNode is one node behind a fault-injecting proxy. Like a real node, it serves HTTP/1.1 and HTTP/2.
 type fakeNode struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	wireconnect.UnimplementedTableServiceHandler
@@ -50,8 +53,6 @@ type fakeNode struct {
 	// onSubmit, if set, intercepts Submit on the leader. If done is false, the batch is then committed as
 	// usual.
 	onSubmit func(ctx context.Context, r *wire.SubmitRequest) (resp *wire.SubmitResponse, err error, done bool)
-	// onDeliver, if set, replaces the Deliver handler.
-	onDeliver func(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
 	// onAsk handles the Ask RPC, a forwarded operator request, on the leader.
 	onAsk func() (*wire.AskResponse, error)
 	// onReadPayload handles ReadPayload on the leader.
@@ -90,6 +91,9 @@ func (n *fakeNode) startServer(t testing.TB) {
 	mux.Handle(wireconnect.NewQueueServiceHandler(n))
 	mux.Handle(wireconnect.NewAskServiceHandler(n))
 	mux.Handle(wireconnect.NewTableServiceHandler(n))
+	if !n.cluster.isPreviousRelease {
+		mux.HandleFunc(deliverconn.Path, n.serveDeliveryStream)
+	}
 	address := serveHTTP2(t, n.cluster.tls, func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer "+token {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -107,6 +111,7 @@ func serveHTTP2(t testing.TB, tlsConfig *tls.Config, handler http.HandlerFunc) s
 		t.Fatal(err)
 	}
 	var p http.Protocols
+	p.SetHTTP1(true)
 	p.SetUnencryptedHTTP2(tlsConfig == nil)
 	p.SetHTTP2(tlsConfig != nil)
 	server := &http.Server{
@@ -295,20 +300,34 @@ func (n *fakeNode) Ask(
 	return connect.NewResponse(resp), nil
 }
 
+// helloResponse returns the first message of a delivery stream.
+func (n *fakeNode) helloResponse() *wire.DeliverDown {
+	if n.isLeader() {
+		return &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: 7, Node: n.name}}}
+	}
+	notLeader, _ := asNotLeader(n.notLeaderError())
+	return &wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: notLeader}}
+}
+
+func (n *fakeNode) serveDeliveryStream(w http.ResponseWriter, r *http.Request) {
+	conn, err := deliverconn.Accept(w, r, time.Hour)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	for conn.Receive(&wire.DeliverUp{}) == nil {
+		_ = errors.Join(conn.Send(n.helloResponse()), conn.Flush()) // Receive reports a broken stream
+	}
+}
+
 func (n *fakeNode) Deliver(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	if n.onDeliver != nil {
-		return n.onDeliver(ctx, s)
+	if !n.cluster.isPreviousRelease {
+		return errors.New("the client uses the Deliver RPC, want the upgraded connection")
 	}
-	up, err := s.Receive()
-	if err != nil || up.GetHello() == nil {
-		return connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("no hello: %w", err))
+	if _, err := s.Receive(); err != nil {
+		return err
 	}
-	if !n.isLeader() {
-		return n.notLeaderError()
-	}
-	if err := s.Send(&wire.DeliverDown{
-		Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: 7, Node: n.name}},
-	}); err != nil {
+	if err := s.Send(n.helloResponse()); err != nil {
 		return err
 	}
 	<-ctx.Done()

@@ -3,7 +3,6 @@ package queueclient
 import (
 	"context"
 	"errors"
-	"net/http/httptrace"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,68 +84,58 @@ func TestNonIdempotentOperatorRequestIsNotRetried(t *testing.T) {
 }
 
 func TestDeliverFindsTheLeaderAgain(t *testing.T) {
-	testkit.Simulate(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		client := c.newClient(t)
-		open := func() (*Stream, string) {
-			ctx := timeoutCtx(t, 10*time.Second)
-			for {
-				s, _, err := client.Deliver(ctx)
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { _ = s.CloseResponse() })
-				_ = s.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0"}}})
-				m, err := s.Receive()
-				if err == nil && m.GetWelcome() != nil {
-					return s, m.GetWelcome().GetNode()
-				}
-				_ = s.CloseResponse()
-			}
-		}
-		if _, node := open(); node != "queue-0" {
-			t.Errorf("welcomed by %s", node)
-		}
-		c.setLeader(c.nodes[1]) // the cached leader is stale: queue-0 rejects the stream and names queue-1
-		s, node := open()
-		if node != "queue-1" {
-			t.Errorf("welcomed by %s", node)
-		}
-		c.setLeader(c.nodes[2])
-		startedAt := time.Now()
-		c.nodes[1].proxy.Pause() // the stream must break by itself
-		if m, err := s.Receive(); err == nil {
-			t.Errorf("received %v from a paused node", m)
-		}
-		if elapsed := time.Since(startedAt); elapsed != 2500*time.Millisecond {
-			t.Errorf("a paused node was noticed after %v, want 2.5s", elapsed)
-		}
-		_, node = open()
-		if node != "queue-2" {
-			t.Errorf("welcomed by %s", node)
-		}
-		lastStream, _, err := client.Deliver(t.Context())
+	for name, isPreviousRelease := range map[string]bool{"this release": false, "previous release": true} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				testDeliverFindsTheLeaderAgain(t, newCluster(t, 3, func(c *fakeCluster) {
+					c.isPreviousRelease = isPreviousRelease
+				}))
+			})
+		})
+	}
+}
+
+// openWelcomedStream opens streams until one is welcomed, which must be by wantNode.
+func openWelcomedStream(t *testing.T, client *Client, wantNode string) *Stream {
+	t.Helper()
+	for ctx := timeoutCtx(t, 10*time.Second); ; {
+		s, _, err := client.Deliver(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = lastStream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{}}})
-		if _, err := lastStream.Receive(); err != nil {
-			t.Fatal(err)
+		_ = s.SendBatch([]*wire.DeliverUp{{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0"}}}})
+		if m, _ := s.Receive(); m.GetWelcome() != nil {
+			if node := m.GetWelcome().GetNode(); node != wantNode {
+				t.Errorf("welcomed by %s, want %s", node, wantNode)
+			}
+			return s
 		}
-		receiveErr := make(chan error, 1)
-		go func() {
-			_, err := lastStream.Receive()
-			receiveErr <- err
-		}()
-		client.Close()
-		if err := <-receiveErr; err == nil {
-			t.Error("a stream outlives its client")
-		}
-		_ = lastStream.CloseResponse()
-		if _, _, err := client.Deliver(t.Context()); !errors.Is(err, ErrClosed) {
-			t.Errorf("after Close: %v", err)
-		}
-	})
+	}
+}
+
+func testDeliverFindsTheLeaderAgain(t *testing.T, c *fakeCluster) {
+	client := c.newClient(t)
+	openWelcomedStream(t, client, "queue-0")
+	c.setLeader(c.nodes[1]) // the cached leader is stale: queue-0 rejects the stream and names queue-1
+	s := openWelcomedStream(t, client, "queue-1")
+	c.setLeader(c.nodes[2])
+	startedAt := time.Now()
+	c.nodes[1].proxy.Pause() // the stream must break by itself
+	if m, err := s.Receive(); err == nil {
+		t.Errorf("received %v from a paused node, want an error", m)
+	}
+	if elapsed := time.Since(startedAt); elapsed != 2500*time.Millisecond {
+		t.Errorf("a paused node was noticed after %v, want 2.5s", elapsed)
+	}
+	s = openWelcomedStream(t, client, "queue-2")
+	startedAt = time.Now()
+	client.Close()
+	if _, err := s.Receive(); err == nil || time.Since(startedAt) > 0 {
+		t.Errorf("Receive() after Close = %v after %v, want an error at once", err, time.Since(startedAt))
+	}
+	if _, _, err := client.Deliver(t.Context()); !errors.Is(err, ErrClosed) {
+		t.Errorf("Deliver() after Close = %v, want ErrClosed", err)
+	}
 }
 
 func TestDeliverWaitsForALeader(t *testing.T) {
@@ -156,10 +145,7 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 		client := c.newClient(t)
 		openErr := make(chan error, 1)
 		go func() {
-			s, _, err := client.Deliver(timeoutCtx(t, 10*time.Second))
-			if err == nil {
-				_ = s.CloseResponse()
-			}
+			_, _, err := client.Deliver(timeoutCtx(t, 10*time.Second))
 			openErr <- err
 		}()
 		testkit.Eventually(t, 20*time.Second, "it has tried a few times", func() bool {
@@ -221,31 +207,6 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 		}
 		if pages != 2 {
 			t.Errorf("%d pages from an address", pages)
-		}
-	})
-}
-
-// On any other connection, the long poll would cost an idle edge and the queue's leader a ping every second.
-func TestWatchHostsSharesTheDeliveryConnection(t *testing.T) {
-	testkit.Simulate(t, func(t *testing.T) {
-		client := newCluster(t, 1).newClient(t)
-		var lastAddress atomic.Value
-		ctx := httptrace.WithClientTrace(timeoutCtx(t, 30*time.Second), &httptrace.ClientTrace{
-			GotConn: func(info httptrace.GotConnInfo) { lastAddress.Store(info.Conn.LocalAddr().String()) },
-		})
-		s, _, err := client.Deliver(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = s.CloseResponse() })
-		_ = s.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0"}}})
-		if _, err := s.Receive(); err != nil {
-			t.Fatal(err)
-		}
-		want := lastAddress.Swap("none")
-		_, _ = client.WatchHosts(ctx, &wire.WatchHostsRequest{}) // the fake node has no such service
-		if got := lastAddress.Load(); got != want {
-			t.Errorf("WatchHosts used the connection from %v, want that from %v", got, want)
 		}
 	})
 }

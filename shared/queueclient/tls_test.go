@@ -41,6 +41,7 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 			if !c.isCommitted(id) {
 				t.Fatalf("Do(%s) succeeded, but the operation is not committed", id)
 			}
+			openWelcomedStream(t, client, n.name)
 		}
 		for name, misconfigure := range map[string]func(*Options){
 			"wrong server name":   func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("vault")) },

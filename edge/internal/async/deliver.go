@@ -38,13 +38,11 @@ const (
 	maxPendingRejections = 1024
 )
 
-// Stream is an open stream of the Deliver RPC, as implemented by queueclient.Stream. A DeliverUp
+// Stream is an open delivery stream, as implemented by queueclient.Stream. A DeliverUp
 // message goes from the edge to the queue's leader, and a DeliverDown message the other way.
 type Stream interface {
 	SendBatch([]*wire.DeliverUp) error
 	Receive() (*wire.DeliverDown, error)
-	CloseRequest() error
-	CloseResponse() error
 }
 
 // Options configures a Deliverer. A field is required unless its comment explains the zero value.
@@ -60,8 +58,8 @@ type Options struct {
 	MaxPayloadBytes int64
 	// DrainTimeout returns how long shutdown waits for running attempts.
 	DrainTimeout func() time.Duration
-	// OpenStream opens a stream to the queue's leader and returns it with the node's name. It backs off when
-	// earlier streams ended before the handshake was complete.
+	// OpenStream opens a stream to the queue's leader, which ends with the context, and returns it with the node's
+	// name. It backs off when earlier streams ended before the handshake was complete.
 	OpenStream func(context.Context) (Stream, string, error)
 	Queue      Queue
 	// ReadBody streams a large request body, which was uploaded in parts, from the queue's leader until ctx
@@ -216,14 +214,6 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 		return fmt.Errorf("connecting to the queue leader: %w", err)
 	}
 	c, hello := d.newConnection(stream, node)
-	// Close both directions explicitly. While net/http waits for more of a request body, it does not notice
-	// that the context was canceled, and a pending Receive would block forever.
-	closeStream := func() {
-		_ = stream.CloseRequest()
-		_ = stream.CloseResponse()
-	}
-	defer closeStream()
-	defer context.AfterFunc(ctx, closeStream)()
 	// Give up on a node that accepts the connection but never responds.
 	handshakeTimer := time.AfterFunc(handshakeTimeout, cancel)
 	defer handshakeTimer.Stop()

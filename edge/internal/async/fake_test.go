@@ -25,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/deliverconn"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
@@ -43,14 +44,14 @@ type fakeQueue struct {
 	readPayload func(*wire.ReadPayloadRequest, func([]byte) error) error
 }
 
-// fakeStream is the leader's end of one Deliver stream, on which it assigns attempts to the edge.
+// fakeStream is the leader's end of one delivery stream, on which it assigns attempts to the edge.
 type fakeStream struct {
 	t                   *testing.T
 	hello               *wire.Hello
 	fromEdge            chan *wire.DeliverUp
 	mu                  sync.Mutex // serializes Send, and prevents it after the handler has returned
 	handlerReturned     bool
-	conn                *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
+	conn                *deliverconn.Conn
 	disconnectRequested chan struct{}
 	disconnectOnce      sync.Once
 	// edgeClosed is closed when the edge has closed its end of the stream.
@@ -62,6 +63,7 @@ func newFakeQueue(t *testing.T) *fakeQueue {
 	q.submit = func(*wire.Op) (*wire.OpResult, error) { return &wire.OpResult{Code: wire.Code_CODE_OK, Index: 1}, nil }
 	mux := http.NewServeMux()
 	mux.Handle(wireconnect.NewQueueServiceHandler(q))
+	mux.HandleFunc(deliverconn.Path, q.serveDeliveryStream)
 	q.server = startServer(t, mux)
 	q.url = q.server.URL
 	t.Cleanup(q.server.CloseClientConnections)
@@ -104,15 +106,21 @@ func (q *fakeQueue) ReadPayload(
 	return q.readPayload(r.Msg, func(data []byte) error { return s.Send(&wire.ReadPayloadResponse{Data: data}) })
 }
 
-func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	firstMessage, err := conn.Receive()
+func (q *fakeQueue) serveDeliveryStream(w http.ResponseWriter, r *http.Request) {
+	ctx := r.Context()
+	conn, err := deliverconn.Accept(w, r, time.Hour)
 	if err != nil {
-		return err
+		return
+	}
+	defer conn.Close()
+	firstMessage := &wire.DeliverUp{}
+	if conn.Receive(firstMessage) != nil {
+		return
 	}
 	s := &fakeStream{
 		t:                   q.t,
 		hello:               firstMessage.GetHello(),
-		fromEdge:            make(chan *wire.DeliverUp, 64),
+		fromEdge:            make(chan *wire.DeliverUp, 1024),
 		conn:                conn,
 		disconnectRequested: make(chan struct{}),
 		edgeClosed:          make(chan struct{}),
@@ -122,9 +130,12 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	reader.Go(func() {
 		defer close(s.edgeClosed)
 		for {
-			up, err := conn.Receive()
-			if err != nil {
+			up := &wire.DeliverUp{}
+			if conn.Receive(up) != nil {
 				return
+			}
+			if up.GetHeartbeat() != nil {
+				_ = s.send(&wire.DeliverDown{}) // the next Receive reports a broken stream
 			}
 			select {
 			case s.fromEdge <- up:
@@ -141,7 +152,6 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.handlerReturned = true
-	return connect.NewError(connect.CodeUnavailable, errors.New("cut by the test"))
 }
 
 // nextStream waits for the edge to open a stream.
@@ -168,14 +178,18 @@ func (s *fakeStream) sendWelcome(session uint64) *fakeStream {
 
 func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 	s.t.Helper()
+	if err := s.send(m); err != nil {
+		s.t.Errorf("sending down: %v", err)
+	}
+}
+
+func (s *fakeStream) send(m *wire.DeliverDown) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.handlerReturned {
-		return // the stream is closed
+		return nil // the stream is closed
 	}
-	if err := s.conn.Send(m); err != nil {
-		s.t.Errorf("sending down: %v", err)
-	}
+	return errors.Join(s.conn.Send(m), s.conn.Flush())
 }
 
 func (s *fakeStream) closeStream() { s.disconnectOnce.Do(func() { close(s.disconnectRequested) }) }

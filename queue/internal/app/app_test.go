@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/deliverconn"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
@@ -335,7 +336,7 @@ func (c *cluster) waitForFinalState(
 type fakeEdge struct {
 	c        *cluster
 	sendMu   sync.Mutex
-	stream   *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	stream   *deliverconn.Conn
 	received chan *wire.DeliverDown
 	welcome  *wire.Welcome
 	cancel   context.CancelFunc
@@ -364,9 +365,14 @@ func (c *cluster) tryAttachEdge(
 ) *fakeEdge {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
+	stream, err := c.openDeliveryStream("edge", node)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	context.AfterFunc(ctx, func() { _ = stream.Close() })
 	edge := &fakeEdge{
 		c:        c,
-		stream:   c.clientAs("edge", node).Deliver(ctx),
+		stream:   stream,
 		received: make(chan *wire.DeliverDown, 4096),
 		cancel:   cancel,
 	}
@@ -381,8 +387,8 @@ func (c *cluster) tryAttachEdge(
 	go func() {
 		defer close(edge.received)
 		for {
-			msg, err := edge.stream.Receive()
-			if err != nil {
+			msg := &wire.DeliverDown{}
+			if stream.Receive(msg) != nil {
 				return
 			}
 			edge.received <- msg
@@ -418,11 +424,26 @@ func (c *cluster) attachEdgeToLeader(
 
 func (e *fakeEdge) send(msg *wire.DeliverUp) {
 	e.c.t.Helper()
-	e.sendMu.Lock()
-	defer e.sendMu.Unlock()
-	if err := e.stream.Send(msg); err != nil {
+	if err := e.trySend(msg); err != nil {
 		e.c.t.Fatal(err)
 	}
+}
+
+func (e *fakeEdge) trySend(msg *wire.DeliverUp) error {
+	e.sendMu.Lock()
+	defer e.sendMu.Unlock()
+	return errors.Join(e.stream.Send(msg), e.stream.Flush())
+}
+
+// openDeliveryStream opens a stream with the token of a role.
+func (c *cluster) openDeliveryStream(role string, node *testNode) (*deliverconn.Conn, error) {
+	address, _ := node.Addr()
+	conn, err := (&socket.Dialer{}).Dial("tcp", address.String())
+	if err != nil {
+		return nil, err
+	}
+	c.t.Cleanup(func() { _ = conn.Close() })
+	return deliverconn.Open(conn, address.String(), c.tokens[role], time.Hour)
 }
 
 // nextMessage returns the next message from the queue. description names the expected message if none
@@ -522,9 +543,7 @@ func (e *fakeEdge) startHeartbeats(ctx context.Context) {
 		for {
 			select {
 			case <-tick.C:
-				e.sendMu.Lock()
-				_ = e.stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{}}})
-				e.sendMu.Unlock()
+				_ = e.trySend(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{}}})
 			case <-ctx.Done():
 				return
 			}

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -25,6 +26,11 @@ func TestRPCsAreRestrictedByRole(t *testing.T) {
 		}
 		_ = stream.CloseResponse()
 		c.tokens["nobody"] = "guessed"
+		for role, want := range map[string]string{"scaler": "403", "queue": "403", "nobody": "401"} {
+			if _, err := c.openDeliveryStream(role, leader); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s upgrades to a delivery stream: error = %v, want status %s", role, err, want)
+			}
+		}
 		if _, err := c.clientAs("nobody", leader).Facts(t.Context(),
 			connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
 			t.Errorf("an unknown token reads the cluster facts: %v", err)

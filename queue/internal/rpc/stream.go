@@ -1,100 +1,88 @@
 package rpc
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/deliverconn"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const (
-	// edgeWriteBufferBytes and edgeReadBufferBytes are the buffer sizes of an edge's stream. The first holds
-	// about fifty grants with a payload of 1 KiB.
-	edgeWriteBufferBytes = 64 << 10
-	edgeReadBufferBytes  = 4 << 10
-)
+// edgeSilenceTimeout ends the delivery stream of an edge that sends nothing, not even its hello. The stream of an edge
+// that has a session ends sooner, with that session.
+const edgeSilenceTimeout = 20 * time.Second
 
-type edgeWriterKey struct{}
-
-// edgeWriter is the response writer of an edge's stream. The RPC library flushes after each message, which costs
-// an HTTP/2 frame, a system call and several goroutine switches. edgeWriter ignores these flushes, and leaves it to
-// the dispatcher to flush after each batch of messages.
-type edgeWriter struct {
-	http.ResponseWriter
-	buffer     *bufio.Writer
-	input      *bufio.Reader // the request body
-	controller *http.ResponseController
-}
-
-func (w *edgeWriter) Write(p []byte) (int, error) { return w.buffer.Write(p) }
-
-// Flush implements http.Flusher, which the RPC library requires. It does nothing.
-func (w *edgeWriter) Flush() {}
-
-// withEdgeStreamBuffers buffers both directions of the Deliver RPC, and puts its edgeWriter into the request's
-// context.
-func withEdgeStreamBuffers(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != wireconnect.QueueServiceDeliverProcedure {
-			next.ServeHTTP(w, r)
-			return
-		}
-		writer := &edgeWriter{
-			ResponseWriter: w,
-			buffer:         bufio.NewWriterSize(w, edgeWriteBufferBytes),
-			input:          bufio.NewReaderSize(r.Body, edgeReadBufferBytes),
-			controller:     http.NewResponseController(w),
-		}
-		r = r.WithContext(context.WithValue(r.Context(), edgeWriterKey{}, writer))
-		r.Body = struct {
-			io.Reader
-			io.Closer
-		}{writer.input, r.Body}
-		next.ServeHTTP(writer, r)
-		_ = writer.buffer.Flush() // the end of the stream; fails only if the edge is gone
-	})
+// serveDeliveryStream serves the stream between the leader and an edge. The leader assigns attempts of async calls in
+// DeliverDown messages, and the edge reports their results in DeliverUp messages.
+func (s *Server) serveDeliveryStream(w http.ResponseWriter, r *http.Request) {
+	if err := (roleInterceptor{}).authorize(r.Context(), wireconnect.QueueServiceDeliverProcedure); err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	conn, err := deliverconn.Accept(w, r, edgeSilenceTimeout)
+	if err == nil {
+		defer conn.Close()
+		defer context.AfterFunc(r.Context(), edgeConn{conn}.Abort)()
+		err = s.config.Dispatcher.Deliver(r.Context(), edgeConn{conn})
+	}
+	if err != nil {
+		s.config.Log.Debug("delivery stream failed", "edge", r.RemoteAddr, "err", err)
+	}
 }
 
 // edgeConn implements dispatch.EdgeConn.
-type edgeConn struct {
-	*connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
-	writer *edgeWriter
+type edgeConn struct{ *deliverconn.Conn }
+
+func (c edgeConn) Send(m *wire.DeliverDown) error { return c.Conn.Send(m) }
+
+func (c edgeConn) Receive() (*wire.DeliverUp, error) {
+	m := &wire.DeliverUp{}
+	return m, c.Conn.Receive(m)
 }
 
-func (c edgeConn) HasBufferedInput() bool { return c.writer.input.Buffered() > 0 }
+func (c edgeConn) Abort() { _ = c.Close() }
 
-func (c edgeConn) Flush() error {
-	if err := c.writer.buffer.Flush(); err != nil {
-		return err
-	}
-	return c.writer.controller.Flush()
-}
-
-// Abort interrupts blocked reads and writes, which the RPC library has no way to do.
-func (c edgeConn) Abort() {
-	expiredDeadline := time.Unix(1, 0)
-	_ = c.writer.controller.SetReadDeadline(expiredDeadline)
-	_ = c.writer.controller.SetWriteDeadline(expiredDeadline)
-}
-
-// Deliver serves the stream between the leader and an edge (a proxy node). The leader assigns attempts of
-// async calls in DeliverDown messages, and the edge reports their results in DeliverUp messages.
+// Deliver is serveDeliveryStream for edges of the previous release.
 func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	writer, ok := ctx.Value(edgeWriterKey{}).(*edgeWriter)
+	controller, ok := ctx.Value(controllerKey{}).(*http.ResponseController)
 	if !ok {
 		return connect.NewError(connect.CodeInternal, errors.New("the stream was not opened through Server.Handler"))
 	}
-	if err := s.config.Dispatcher.Deliver(ctx, edgeConn{stream, writer}); err != nil {
+	if err := s.config.Dispatcher.Deliver(ctx, connectEdgeConn{stream, controller}); err != nil {
 		return connect.NewError(connect.CodeAborted, err)
 	}
 	return nil
+}
+
+type controllerKey struct{}
+
+// withResponseController puts the request's http.ResponseController into its context, for Deliver.
+func withResponseController(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), controllerKey{}, http.NewResponseController(w))))
+	})
+}
+
+// connectEdgeConn implements dispatch.EdgeConn for Deliver. It sends each message at once.
+type connectEdgeConn struct {
+	*connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
+	controller *http.ResponseController
+}
+
+func (connectEdgeConn) HasBufferedInput() bool { return false }
+
+func (connectEdgeConn) Flush() error { return nil }
+
+// Abort interrupts blocked reads and writes, which the RPC library has no way to do.
+func (c connectEdgeConn) Abort() {
+	expiredDeadline := time.Unix(1, 0)
+	_ = c.controller.SetReadDeadline(expiredDeadline)
+	_ = c.controller.SetWriteDeadline(expiredDeadline)
 }
 
 // Pull streams this node's copy of the function table, which lists the functions and their replicas. The
