@@ -43,7 +43,11 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 				byFunction[name] = append(byFunction[name], f.DriverWarnings...)
 			}
 		}
-		status.ConfigWarnings = listConfigWarnings(a.workloads.NamespaceWarnings(), byFunction, a.jobs.ConfigWarnings())
+		byNamespace := a.workloads.NamespaceWarnings()
+		for name, warnings := range a.controller.FollowerWarnings() {
+			byNamespace[name] = append(byNamespace[name], warnings...)
+		}
+		status.ConfigWarnings = listConfigWarnings(byNamespace, byFunction, a.jobs.ConfigWarnings())
 		status.Notes = a.statusNotes(ctx)
 		reportVanished(status, a.vanishedFunctions(ctx))
 		status.ServiceProblems = a.serviceProblems()

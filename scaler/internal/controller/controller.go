@@ -141,6 +141,7 @@ type Controller struct {
 	totals            Totals                 // belongs to the leader's goroutine
 	publishedTotals   atomic.Pointer[Totals] // as of the latest pass
 	jobs              jobDependencies
+	followerWarnings  atomic.Pointer[map[string][]string] // see FollowerWarnings
 }
 
 // New returns a controller that is not leading yet.

@@ -75,6 +75,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*statusview.Explanatio
 			"so they are treated as external callers and cannot call private functions")
 	}
 	e.ReasonCode = d.Code
+	if f.DesiredReplicas > 0 {
+		e.WaitingFor = append(e.WaitingFor, st.awaitedFollowers...)
+	}
 	e.LastFailedStart = st.starts.lastFailure.View()
 	t.explainPorts(e, now, f)
 	e.IdleCheck, e.Warnings = st.explainIdleCheck(f), append(e.Warnings, t.idleCheckWarnings(f)...)

@@ -14,6 +14,8 @@ type jobDependencies struct {
 	// Each map is replaced as a whole.
 	needed map[string]string      // see SetJobDependencies
 	turns  map[string]decide.Turn // of the last pass
+	// awaitsFollowers is true for the functions whose calls wait for followers.
+	awaitsFollowers map[string]bool
 }
 
 // SetJobDependencies replaces the functions that job runs need. Each maps to a job with a run in progress, or to ""
@@ -27,11 +29,12 @@ func (c *Controller) SetJobDependencies(needed map[string]string) {
 	}
 }
 
-// HoldsBackJobs reports whether runs that depend on the function must wait for another turn in an exclusive group.
+// HoldsBackJobs reports whether runs that depend on the function must wait for another turn in an exclusive group, or
+// for followers.
 func (c *Controller) HoldsBackJobs(function string) bool {
 	c.jobs.mu.Lock()
 	defer c.jobs.mu.Unlock()
-	return c.jobs.turns[function].HoldsBackJobs
+	return c.jobs.turns[function].HoldsBackJobs || c.jobs.awaitsFollowers[function]
 }
 
 // addTo sets what job runs need of each function.
@@ -47,4 +50,10 @@ func (j *jobDependencies) setTurns(turns map[string]decide.Turn) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.turns = turns
+}
+
+func (j *jobDependencies) setAwaitsFollowers(byFunction map[string]bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.awaitsFollowers = byFunction
 }

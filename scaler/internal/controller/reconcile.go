@@ -36,6 +36,9 @@ type functionState struct {
 	starts           startTracker
 	abandonedStart   abandonedStart
 
+	// awaitedFollowers are those that its calls wait for, or would wait for if it woke.
+	awaitedFollowers []string
+
 	scaleRequests
 
 	turn            decide.Turn           // what the exclusive groups require of the function
@@ -90,6 +93,8 @@ func (t *leaderTerm) reconcile(
 	// An operator can ask to keep every function awake. The request first wakes functions after their
 	// dependencies, and later regardless of them. A pass is due when it moves to that second stage.
 	_, nextPassAt = t.keepAwakeStage(now)
+	followerRecords, followersDueAt := t.reconcileFollowers(ctx, now, workloads, functions, scaleDownBlocker)
+	records, nextPassAt = append(records, followerRecords...), earliestAfter(nextPassAt, followersDueAt, now)
 	for _, input := range functions {
 		st, fn := t.states[input.Name], workloads.Functions[input.Name]
 		st.turn = turns[input.Name]

@@ -83,7 +83,7 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	inputs := recordInputs{
 		function:           f,
 		reason:             st.decision.Reason,
-		depsBlockingCalls:  st.decision.DepsBlockingCalls,
+		depsBlockingCalls:  slices.Concat(st.decision.DepsBlockingCalls, st.awaitedFollowers),
 		reasonCode:         st.decision.Code,
 		failedStart:        st.starts.lastFailure,
 		requestedReplicas:  requestedReplicas,

@@ -45,7 +45,8 @@ type leaderTerm struct {
 	// inheritedJobs holds the previous leader's records of job runs.
 	inheritedJobs []*wire.FunctionRecord
 
-	groups decide.Groups
+	groups    decide.Groups
+	followers map[string]*followerGroup // by namespace
 
 	publishedServices []orchestrator.ServiceStatus
 	// publishedEnvironments is what the orchestrator listed in the last pass.
@@ -66,6 +67,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 		states:         map[string]*functionState{},
 		savedActivity:  map[string]time.Time{},
 		activityToSave: map[string]time.Time{},
+		followers:      map[string]*followerGroup{},
 		results:        make(chan taskResult),
 	}
 	defer t.tasks.Wait()
@@ -91,6 +93,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 	defer c.Workloads.StopTrackingWorkerChanges()
 	defer c.epoch.Store(0)
 	defer c.metrics.Store(nil)
+	defer c.followerWarnings.Store(nil)
 	c.Log.Info("publishing the function table", "epoch", t.epoch)
 
 	t.runLoop(ctx, workloadsChanged, poller)

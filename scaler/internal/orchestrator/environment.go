@@ -24,7 +24,7 @@ type EnvironmentLister interface {
 	OutsideAddresses() (known, released []string)
 }
 
-// An EnvironmentSink is a Sink that is told when the result of Environments changes.
+// An EnvironmentSink is a Sink that is told when the result of Environments or Followers changes.
 type EnvironmentSink interface {
 	EnvironmentsChanged()
 }

@@ -49,7 +49,7 @@ type clusterCache struct {
 	servicesForbidden map[string]bool                 // namespaces whose Services may not be read; "" means all
 	podPatchForbidden map[string]bool                 // namespaces whose pods may not be patched; "" means all
 	ownPodRequests    map[string]podResourceRequests  // of SlimFaas's own running pods, by name
-	replicaChanges    map[workloadRef][]replicaChange // the last changes of each function's replicas, oldest first
+	replicaChanges    map[workloadRef][]replicaChange // the last changes of a function or follower, oldest first
 	// unscalableOwners holds the owners, such as a DaemonSet, of pods that are annotated as a function but
 	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
 	unscalableOwners map[string]workloadRef
@@ -57,6 +57,8 @@ type clusterCache struct {
 	claims           *podinfo.AddressClaims
 	namespacePods    namespacePods
 	environments     environments
+	followers        map[string]*followerGroup // by namespace, for those with SlimFaas/SleepAll
+	jobByPod         map[objectName]string     // the Job of each unfinished pod that has one
 	// namespaces holds the Namespaces by name, if all are watched. See keepNamespacesIfForbidden.
 	namespaces          map[string]*orchestrator.Namespace
 	namespacesForbidden bool
@@ -88,6 +90,8 @@ func newClusterCache(namespace string) *clusterCache {
 		deletedFunctions:          map[workloadRef]deletedFunction{},
 		namespacePods:             namespacePods{},
 		environments:              environments{byNamespace: map[string]*environment{}},
+		followers:                 map[string]*followerGroup{},
+		jobByPod:                  map[objectName]string{},
 		namespaces:                map[string]*orchestrator.Namespace{},
 		admitsNamespace:           map[workloadRef]bool{},
 		leavingUntil:              map[workloadRef]time.Time{},
@@ -143,6 +147,10 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 			return nil
 		}
 		cluster.recordReplicaChange(old, o)
+		o.templateChangedAt = old.templateChangedAt
+		if old.templateHash != o.templateHash {
+			o.templateChangedAt = time.Now()
+		}
 		o.previousContainerNames = old.previousContainerNames
 		if !slices.Equal(old.containerNames, o.containerNames) {
 			o.previousContainerNames = old.containerNames

@@ -13,7 +13,7 @@
 //     sleepTracker, which remembers what SlimFaas scaled to zero, and to the problemReporter, which records warnings.
 //   - workloadScaler changes replica counts, and deletionCosts marks the pods that a scale-down should delete.
 //   - serviceRouter writes the EndpointSlices.
-//   - maintainer saves the sleep records, and restores the workloads that are no longer functions.
+//   - maintainer saves the sleep records, and restores the workloads that are no longer functions or followers.
 //   - epochFence rejects a former leader's requests, for scaling and for jobs alike.
 //
 // What does not need the clusterCache is in the packages below: jobs runs the jobs, lease elects the leader, events
@@ -29,7 +29,7 @@
 //  3. One of the others, under which no further lock is taken: that of sleepTracker, deletionCosts, serviceRouter,
 //     epochFence, apiclient.Permissions, podinfo.AddressClaims, or a run's last output.
 //
-// No lock is held during a request to the API server.
+// None of them is held during a request to the API server. Only maintainer.mu is, which precedes them all.
 //
 // # Use of client-go
 //
@@ -54,4 +54,7 @@
 // two or more times unobserved, the user may have set the zero, so the scaler leaves it alone. An annotation on the
 // workload would need the permission to patch Deployments. Owning spec.replicas in managedFields would make a user's
 // server-side apply conflict while the function sleeps.
+//
+// A follower has no annotation from which its count could be read, so its record is saved before it is scaled down, and
+// is kept through unobserved changes.
 package kube

@@ -18,6 +18,7 @@ var (
 	_ orchestrator.Orchestrator       = (*Driver)(nil)
 	_ orchestrator.Diagnoser          = (*Driver)(nil)
 	_ orchestrator.EnvironmentLister  = (*Driver)(nil)
+	_ orchestrator.FollowerScaler     = (*Driver)(nil)
 	_ orchestrator.Maintainer         = (*Driver)(nil)
 	_ orchestrator.Meter              = (*Driver)(nil)
 	_ orchestrator.NamespaceLister    = (*Driver)(nil)
@@ -88,7 +89,8 @@ func (d *Driver) setLeading(leading bool) {
 // ExplainMissingFunction implements orchestrator.Diagnoser.
 func (d *Driver) ExplainMissingFunction(name string) (reason string) {
 	d.view.withLatest(func(cluster *clusterCache) {
-		reason = cmp.Or(cluster.unscalableWarning(name), cluster.routing.missingTargetWarning(name))
+		reason = cmp.Or(cluster.unscalableWarning(name), cluster.explainFollower(name),
+			cluster.routing.missingTargetWarning(name))
 	})
 	return reason
 }

@@ -80,6 +80,7 @@ type Driver struct {
 	router        *serviceRouter
 	maintainer    *maintainer
 	jobs          *jobs.Runner
+	followerSlots chan struct{} // has an element for each scale request in flight for a follower
 }
 
 var clientLoggerOnce sync.Once
@@ -156,6 +157,7 @@ func newDriver(options Options, scope apiclient.Scope, api clients, log *slog.Lo
 		},
 		podLogs:       podlog.Reader{Client: api.jobs},
 		deletionCosts: newDeletionCosts(api.shared, log),
+		followerSlots: make(chan struct{}, maxFollowerRequests),
 	}
 	sleeping := newSleepTracker(d.events, log)
 	d.view = newClusterView(sleeping, d.events)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -26,7 +27,9 @@ const (
 	maintenanceRetryDelay = 5 * time.Second
 )
 
-// maintainer does the work of Maintain. It keeps its state within run, and needs no lock.
+var errRecordsNotLoaded = errors.New("the ConfigMap " + sleepingConfigMap + " has not been read")
+
+// maintainer does the work of Maintain.
 type maintainer struct {
 	view        *clusterView
 	sleeping    *sleepTracker
@@ -35,6 +38,35 @@ type maintainer struct {
 	permissions *apiclient.Permissions
 	events      *events.Recorder
 	log         *slog.Logger
+
+	mu     sync.Mutex   // held during requests for the ConfigMap, so that they take turns
+	stored sleepRecords // what the ConfigMap holds; nil until run has loaded it
+}
+
+// loadRecords merges the stored records into those in memory, once in each run.
+func (m *maintainer) loadRecords(ctx context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stored != nil {
+		return nil
+	}
+	stored, valid, err := m.sleepStore.load(ctx)
+	if err == nil {
+		m.stored = stored
+		m.view.mergeSleepRecords(valid)
+	}
+	return err
+}
+
+// saveRecords brings the ConfigMap up to date with the records in memory.
+func (m *maintainer) saveRecords(ctx context.Context) (err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stored == nil {
+		return errRecordsNotLoaded
+	}
+	m.stored, err = m.sleepStore.save(ctx, m.sleeping.snapshot(), m.stored)
+	return err
 }
 
 // run scales workloads back up that SlimFaas had scaled to zero and that have since stopped being functions, until ctx
@@ -43,19 +75,13 @@ type maintainer struct {
 func (m *maintainer) run(ctx context.Context, mustStayAtZero func(name, namespace string) bool) {
 	repeatTicker := time.NewTicker(repeatWarningsInterval)
 	defer repeatTicker.Stop()
-	var storedRecords sleepRecords // nil until loaded
 	var lastLoggedError string
 	for ctx.Err() == nil {
 		// Workloads are scaled back up from the records in memory even if the ConfigMap cannot be used.
-		var err error
-		if storedRecords == nil {
-			var valid sleepRecords
-			storedRecords, valid, err = m.sleepStore.load(ctx)
-			m.view.mergeSleepRecords(valid)
-		}
+		err := m.loadRecords(ctx)
 		restorePostponed, restoreErr := m.restoreWorkloads(ctx, mustStayAtZero)
 		if err == nil {
-			storedRecords, err = m.sleepStore.save(ctx, m.sleeping.snapshot(), storedRecords)
+			err = m.saveRecords(ctx)
 		}
 		err = errors.Join(restoreErr, err)
 
@@ -82,15 +108,15 @@ func (m *maintainer) run(ctx context.Context, mustStayAtZero func(name, namespac
 			m.view.repeatWarnings()
 		}
 	}
-	if storedRecords != nil {
-		_, err := m.sleepStore.save(context.WithoutCancel(ctx), m.sleeping.snapshot(), storedRecords)
-		if err != nil {
-			m.log.Warn("sleep records not saved for the next leader", "err", err)
-		}
+	if err := m.saveRecords(context.WithoutCancel(ctx)); err != nil && !errors.Is(err, errRecordsNotLoaded) {
+		m.log.Warn("sleep records not saved for the next leader", "err", err)
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stored = nil
 }
 
-// restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
+// restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions or followers.
 // postponed is true if one was skipped because mustStayAtZero returned true for it, or an old pod is stopping.
 func (m *maintainer) restoreWorkloads(
 	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
@@ -116,9 +142,11 @@ func (m *maintainer) restoreWorkloads(
 			continue
 		}
 		m.view.cacheScaleResult(o, replicas, resourceVersion)
-		m.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
+		m.log.Info("restored a sleeping workload that is no longer a function or follower",
+			"workload", o.key(), "replicas", replicas)
 		m.events.Record(o.reference(), corev1.EventTypeNormal, reasonRestored,
-			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function", replicas))
+			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no longer a function or follower",
+				replicas))
 	}
 	return postponed, err
 }

@@ -35,12 +35,13 @@ func (s *watchSession) namespaceResources() []watchedResource {
 		exampleObject:     &corev1.Namespace{},
 		trim:              trimNamespace,
 		put: func(o any) []workloadRef {
-			s.putNamespace(toNamespace(o.(*corev1.Namespace), s.scope.Own))
-			return nil
+			n := toNamespace(o.(*corev1.Namespace), s.scope.Own)
+			s.putNamespace(n)
+			return s.sessionCache.setSleepsAll(n.Name, n.Settings.SleepsAll)
 		},
 		remove: func(_, name string) []workloadRef {
 			s.removeNamespace(name)
-			return nil
+			return s.sessionCache.setSleepsAll(name, false)
 		},
 		onForbidden: func(_ string) { s.sessionCache.namespacesForbidden = true },
 	}}
@@ -65,11 +66,14 @@ func toNamespace(object *corev1.Namespace, ownNamespace string) *orchestrator.Na
 	if n.IsAnnotated {
 		n.Settings = function.ParseNamespace(object.Annotations)
 	}
-	if n.Settings.IsPreview && n.Name == ownNamespace {
-		n.Settings.IsPreview = false
-		n.Settings.Warnings = append(n.Settings.Warnings,
-			function.AnnotationPreview+" is ignored, because SlimFaas runs in this namespace")
+	ignoreInOwnNamespace := func(annotation string, isSet *bool) {
+		if *isSet && n.Name == ownNamespace {
+			*isSet = false
+			n.Settings.Warnings = append(n.Settings.Warnings, annotation+" is ignored, because SlimFaas runs in this namespace")
+		}
 	}
+	ignoreInOwnNamespace(function.AnnotationPreview, &n.Settings.IsPreview)
+	ignoreInOwnNamespace(function.AnnotationSleepAll, &n.Settings.SleepsAll)
 	return n
 }
 

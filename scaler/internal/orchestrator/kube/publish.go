@@ -51,6 +51,7 @@ func (v *clusterView) startPublishing(
 // checkWorkload updates what follows from a workload's state, apart from the sink. The caller holds mu.
 func (v *clusterView) checkWorkload(r workloadRef) {
 	v.sleeping.update(v.cluster, r)
+	v.cluster.updateFollower(r, v.sleeping)
 	v.problems.reportWorkload(v.cluster, r)
 	v.feed.missingPods.check(v.cluster, r)
 }
@@ -124,7 +125,8 @@ func (v *clusterView) publishNamespaces() {
 	}
 }
 
-// notifyOfEnvironments tells the sink if an environment has changed. The caller holds mu.
+// notifyOfEnvironments tells the sink if an environment or its followers have changed.
+// The caller holds mu.
 func (v *clusterView) notifyOfEnvironments() {
 	if sink, ok := v.feed.sink.(orchestrator.EnvironmentSink); ok && v.cluster.environments.hasChanged {
 		v.cluster.environments.hasChanged = false

@@ -40,11 +40,8 @@ func (s *workloadScaler) scale(
 			return orchestrator.ScaleResult{}, err
 		}
 	}
-	return s.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
-		orchestrator.Workload, *workloadObject,
-	) int {
-		return request.Replicas
-	})
+	return s.setReplicas(ctx, s.view.lookupFunction, request.Function, request.IfRevision, request.Victims, request.Reason,
+		func(orchestrator.Workload, *workloadObject) int { return request.Replicas })
 }
 
 // refreshIfAsleep reads a function from the API server if the cache shows it at zero replicas. A request that
@@ -72,7 +69,7 @@ func (s *workloadScaler) refreshIfAsleep(ctx context.Context, function string) e
 func (s *workloadScaler) wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
 ) (orchestrator.ScaleResult, error) {
-	return s.setReplicas(ctx, function, ifRevision, nil,
+	return s.setReplicas(ctx, s.view.lookupFunction, function, ifRevision, nil,
 		"it was called, or is needed by a schedule, a dependent or ReplicasMin", func(
 			w orchestrator.Workload, o *workloadObject,
 		) int {
@@ -83,18 +80,17 @@ func (s *workloadScaler) wake(
 		})
 }
 
-// setReplicas scales a function to the count that desiredReplicas returns, provided that ifRevision is empty
-// or current. reason goes into the Event.
+// setReplicas scales the function or follower that lookup finds to the count that desiredReplicas returns, provided
+// that ifRevision is empty or current. reason goes into the Event.
 func (s *workloadScaler) setReplicas(
-	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string,
-	desiredReplicas func(
-		orchestrator.Workload, *workloadObject,
-	) int,
+	ctx context.Context, lookup func(string) (orchestrator.Workload, *workloadObject, error),
+	function string, ifRevision orchestrator.Revision, victims []string, reason string,
+	desiredReplicas func(orchestrator.Workload, *workloadObject) int,
 ) (orchestrator.ScaleResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiclient.RequestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
-		w, o, err := s.view.lookupFunction(function)
+		w, o, err := lookup(function)
 		if err != nil {
 			return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 		}
@@ -138,7 +134,7 @@ func (s *workloadScaler) setReplicas(
 		}
 		s.view.cacheAndPublish(current)
 	}
-	_, o, err := s.view.lookupFunction(function)
+	_, o, err := lookup(function)
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 	}

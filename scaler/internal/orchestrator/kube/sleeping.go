@@ -13,7 +13,7 @@ import (
 )
 
 // sleepRecord records that SlimFaas scaled a workload to zero and that nothing has scaled it since. If the
-// workload stops being a function, the scaler uses the record to start it again.
+// workload stops being a function or follower, the scaler uses the record to start it again.
 type sleepRecord struct {
 	Namespace string `json:"namespace"`
 	Kind      string `json:"kind"`
@@ -24,6 +24,8 @@ type sleepRecord struct {
 	// Replicas is the count to scale back up to. It is stored because the annotation that it comes from may
 	// be removed together with the one that makes the workload a function.
 	Replicas int `json:"replicas"`
+	// IsFollower means that Replicas is the count that the workload had, and that nothing else could bring it back.
+	IsFollower bool `json:"follower,omitempty"`
 }
 
 // sleepRecords are keyed by the UID of the workload.
@@ -48,8 +50,9 @@ type sleepTracker struct {
 	log     *slog.Logger
 	changed notify.Signal // wakes Maintain, which saves and acts on the records
 
-	mu      sync.Mutex
-	records sleepRecords
+	mu       sync.Mutex
+	records  sleepRecords
+	isLoaded bool // the stored records have been merged since this scaler began to lead
 }
 
 func newSleepTracker(recorder *events.Recorder, log *slog.Logger) *sleepTracker {
@@ -68,24 +71,65 @@ func (t *sleepTracker) snapshot() sleepRecords {
 	return maps.Clone(t.records)
 }
 
-// remember creates the sleepRecord for o, after the scaler has asked for zero replicas of it.
-func (t *sleepTracker) remember(cluster *clusterCache, o *workloadObject) {
+// remember creates the sleepRecord for o, of which the scaler asks for zero replicas. It returns false if that exists.
+func (t *sleepTracker) remember(cluster *clusterCache, o *workloadObject) (isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.records[o.uid] = sleepRecord{
+	if t.records[o.uid].Generation > o.generation {
+		return false
+	}
+	record := sleepRecord{
 		Namespace:  o.namespace,
 		Kind:       o.kind,
 		Name:       o.name,
 		Generation: o.generation + 1,
-		Replicas:   wakeReplicaCount(o, 1),
+		Replicas:   o.replicas,
+		IsFollower: !function.IsFunction(o.annotations),
 	}
+	if !record.IsFollower {
+		record.Replicas = wakeReplicaCount(o, 1)
+	}
+	t.records[o.uid] = record
 	t.updateLocked(cluster, o.workloadRef)
+	return true
+}
+
+// forget drops the records of workloads that were not scaled to zero after all.
+func (t *sleepTracker) forget(uids ...string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, uid := range uids {
+		delete(t.records, uid)
+	}
+	t.changed.Send()
+}
+
+// storedCount returns the values of follow.Follower's WakeReplicas and IsAsleep.
+func (t *sleepTracker) storedCount(o *workloadObject) (replicas int, isAsleep bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if o.replicas > 0 {
+		return 0, false
+	}
+	if !t.isLoaded {
+		return 0, true
+	}
+	record, ok := t.records[o.uid]
+	return record.Replicas, ok
+}
+
+// markUnloaded notes that another leader may change the stored records.
+func (t *sleepTracker) markUnloaded() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isLoaded = false
 }
 
 // merge adds the stored records to those in memory. cluster is nil if no watch is running.
 func (t *sleepTracker) merge(cluster *clusterCache, stored sleepRecords) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.isLoaded = true
 	for uid, record := range stored {
 		if record.Generation <= t.records[uid].Generation {
 			continue
@@ -117,6 +161,9 @@ func (t *sleepTracker) updateLocked(cluster *clusterCache, r workloadRef) {
 	t.changed.Send()
 	switch {
 	case o.generation < record.Generation: // the watch has not shown the scale to zero yet
+	case o.replicas == 0 && record.IsFollower: // a needless start does less harm than a database that stays at zero
+		record.Generation = o.generation
+		t.records[o.uid] = record
 	case o.replicas > 0, o.autoscalerSetting() == autoscalerExternal:
 		delete(t.records, o.uid)
 	case o.generation > record.Generation+1:
@@ -135,7 +182,7 @@ func (t *sleepTracker) updateLocked(cluster *clusterCache, r workloadRef) {
 	}
 }
 
-// sweep returns the sleeping workloads that are no longer functions, each with the replica count to
+// sweep returns the sleeping workloads that are neither functions nor followers, each with the replica count to
 // restore. It also drops the records of deleted workloads.
 func (t *sleepTracker) sweep(cluster *clusterCache) map[*workloadObject]int {
 	t.mu.Lock()
@@ -146,7 +193,8 @@ func (t *sleepTracker) sweep(cluster *clusterCache) map[*workloadObject]int {
 		switch {
 		case o == nil || o.uid != uid:
 			delete(t.records, uid)
-		case o.replicas == 0 && o.generation == record.Generation && !function.IsFunction(o.annotations):
+		case function.IsFunction(o.annotations), cluster.isFollower(o):
+		case o.replicas == 0 && o.generation == record.Generation:
 			toRestore[o] = record.Replicas
 		}
 	}

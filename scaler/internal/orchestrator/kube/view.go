@@ -106,11 +106,11 @@ func (v *clusterView) cacheAndPublish(o *workloadObject) {
 	}
 }
 
-// rememberScaledToZero creates the sleepRecord for o.
-func (v *clusterView) rememberScaledToZero(o *workloadObject) {
+// rememberScaledToZero creates the sleepRecord for o. It returns false if that exists.
+func (v *clusterView) rememberScaledToZero(o *workloadObject) (isNew bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.sleeping.remember(v.cluster, o)
+	return v.sleeping.remember(v.cluster, o)
 }
 
 // mergeSleepRecords adds the stored records to those in memory.
@@ -122,6 +122,7 @@ func (v *clusterView) mergeSleepRecords(stored sleepRecords) {
 		current = v.cluster
 	}
 	v.sleeping.merge(current, stored)
+	v.updateFollowers()
 }
 
 // sweepSleepRecords calls sleepTracker.sweep if the cache is current.
@@ -145,6 +146,8 @@ func (v *clusterView) setLeading(leading bool) {
 		// scale-downs from a user's.
 		clear(v.cluster.replicaChanges)
 	}
+	v.sleeping.markUnloaded()
+	v.updateFollowers()
 	v.mu.Unlock()
 	if leading {
 		v.repeatWarnings()

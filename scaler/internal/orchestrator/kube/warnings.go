@@ -111,9 +111,9 @@ func readReplicasOwnership(meta *metav1.ObjectMeta) replicasOwnership {
 	return ownership
 }
 
-// recordReplicaChange remembers who changed the replicas of a function.
+// recordReplicaChange remembers who changed the replicas of a function or follower.
 func (cluster *clusterCache) recordReplicaChange(old, o *workloadObject) {
-	if old.replicas == o.replicas || !function.IsFunction(o.annotations) {
+	if old.replicas == o.replicas || (!function.IsFunction(o.annotations) && !cluster.isFollower(o)) {
 		return
 	}
 	changes := cluster.replicaChanges[o.workloadRef]

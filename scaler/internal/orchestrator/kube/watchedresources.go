@@ -45,9 +45,11 @@ func (s *watchSession) watchedResources() (resources []watchedResource) {
 				trim:          podinfo.Trim,
 				put: func(o any) []workloadRef {
 					pod := o.(*corev1.Pod)
+					s.sessionCache.updateJobPod(objectName{pod.Namespace, pod.Name}, pod)
 					return appendMissing(s.updateClaims(objectName{pod.Namespace, pod.Name}, pod), s.sessionCache.putPod(pod))
 				},
 				remove: func(ns, name string) []workloadRef {
+					s.sessionCache.updateJobPod(objectName{ns, name}, nil)
 					return appendMissing(s.updateClaims(objectName{ns, name}, nil), s.sessionCache.removePod(ns, name))
 				},
 			},

@@ -35,6 +35,7 @@ type workloadObject struct {
 	replicas        int
 	annotations     map[string]string
 	createdAt       time.Time
+	controller      string // the kind and name of its controlling owner, or empty
 	// progressDeadline is 0 if the workload has none.
 	progressDeadline  time.Duration
 	startsPodsInOrder bool // true for a StatefulSet with the OrderedReady policy
@@ -57,6 +58,8 @@ type workloadObject struct {
 	oldPodSelector  *metav1.LabelSelector // nil unless a wake waits for the old pods
 	// directAccessRefusal is the result of findDirectAccessRefusal. putObject sets it.
 	directAccessRefusal string
+	// templateChangedAt is when putObject saw templateHash change, or zero.
+	templateChangedAt time.Time
 }
 
 // revision returns a version that changes with the object's spec but not with its status. It also changes
@@ -93,6 +96,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		replicas:          replicasOrDefault(d.Spec.Replicas),
 		annotations:       apiclient.RelevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
 		createdAt:         d.CreationTimestamp.Time,
+		controller:        describeController(d),
 		podCreateError:    deploymentPodCreateError(d),
 		resourceRequests:  resourceRequestsOf(&d.Spec.Template.Spec),
 		podLabels:         d.Spec.Template.Labels,
@@ -109,6 +113,13 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		o.progressDeadline = time.Duration(*deadline) * time.Second
 	}
 	return o
+}
+
+func describeController(object metav1.Object) string {
+	if owner := metav1.GetControllerOfNoCopy(object); owner != nil {
+		return owner.Kind + " " + owner.Name
+	}
+	return ""
 }
 
 func containerNames(containers []corev1.Container) (names []string) {
@@ -134,6 +145,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		replicas:          replicasOrDefault(s.Spec.Replicas),
 		annotations:       apiclient.RelevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
 		createdAt:         s.CreationTimestamp.Time,
+		controller:        describeController(s),
 		resourceRequests:  resourceRequestsOf(&s.Spec.Template.Spec),
 		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		podLabels:         s.Spec.Template.Labels,
