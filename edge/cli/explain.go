@@ -78,6 +78,10 @@ For job/NAME, show the schedules of a job, how its last run ended, and why runs 
 			case isNotFound(err):
 				return e.diagnoseFunctionNotFound(ctx, name)
 			case err != nil:
+				// If the list cannot be read, err is the better message.
+				if listing, _ := e.fetchOverview(ctx, name); !isJob && len(listing.Followers) > 0 {
+					return printFollower(c.OutOrStdout(), listing.Followers[0], *asJSON)
+				}
 				return err
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)

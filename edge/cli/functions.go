@@ -169,6 +169,8 @@ below the table, each with the command to run next.`,
 			switch {
 			case err != nil:
 				return err
+			case name != "" && len(current.Functions) == 0 && len(current.Followers) > 0:
+				return printFollower(c.OutOrStdout(), current.Followers[0], *asJSON)
 			case name != "" && len(current.Functions) == 0 && variant == listOrResourceType:
 				return fmt.Errorf("no function or resource type is named %q%s; the types are functions, jobs, calls, "+
 					"dead-letters, workers and data", name, didYouMean(name, e.functionNames(ctx)))

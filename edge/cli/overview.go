@@ -83,6 +83,7 @@ func (e *Edge) fetchOverview(ctx context.Context, name string) (*overview, error
 	err := e.DoJSON(ctx, http.MethodGet, path, nil, o)
 	if name != "" {
 		o.Functions = slices.DeleteFunc(o.Functions, func(f listedFunction) bool { return f.Name != name })
+		o.Followers = slices.DeleteFunc(o.Followers, func(f statusview.Follower) bool { return f.Name != name })
 		o.Issues = slices.DeleteFunc(o.Issues, func(issue function.Issue) bool {
 			return cmp.Or(issue.Function, issue.Job, name) != name
 		})
@@ -235,6 +236,12 @@ func (o *overview) print(out io.Writer, suggest wire.Suggester) error {
 			`or add the annotation SlimFaas/Function: "true" to a workload.`)
 	} else if err := PrintTable(out, o.functionRows()); err != nil {
 		return err
+	}
+	if len(o.Followers) > 0 {
+		fmt.Fprintln(out)
+		if err := PrintTable(out, followerRows(o.Followers)); err != nil {
+			return err
+		}
 	}
 	for _, issue := range o.Issues {
 		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",

@@ -166,7 +166,7 @@ func readWakeProgress(
 		scalerHasPublished = scalerHasPublished || page.GetDigest().GetVersion().GetEpoch() > 0
 		for _, record := range page.GetRecords() {
 			services = append(services, record.GetServices()...)
-			if !strings.HasPrefix(record.GetName(), job.FunctionKeyPrefix) {
+			if !strings.HasPrefix(record.GetName(), job.FunctionKeyPrefix) || len(record.GetFollowers()) > 0 {
 				records = append(records, record)
 			}
 		}

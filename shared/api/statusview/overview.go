@@ -14,6 +14,8 @@ type Overview struct {
 	Links     []Link           `json:"Links"`
 	Issues    []function.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
 	Checks    []function.Check `json:"Checks,omitzero"`   // only for operators who pass ?troubles&checks
+	// Followers are only for operators.
+	Followers []Follower `json:"Followers,omitempty"`
 	// NowUnixMs is the edge's time, to which SleepsAt relates. It is set together with Issues.
 	NowUnixMs int64 `json:"Now,omitempty"`
 }

@@ -185,7 +185,7 @@ func (o Routes) writeKeepAwakeProgress(w http.ResponseWriter) {
 		httpapi.RefuseFunctionTableNotSynced(w)
 		return
 	}
-	var records []*wire.FunctionRecord
+	records := o.api.Functions.FollowerRecords()
 	for _, f := range o.api.Functions.All() {
 		records = append(records, f.DetailedRecord().For(access.AnyOperator()))
 	}

@@ -114,6 +114,9 @@ func RegisterHome(api *httpapi.API, h *Home) {
 		for _, f := range api.Functions.All() {
 			response.Functions = append(response.Functions, homeEntry(&info.Caller, f))
 		}
+		if info.Caller.May(access.Operate) {
+			response.Followers = api.Functions.Followers()
+		}
 		for _, link := range homeLinks {
 			target := route.Parse(link.Path) // metrics can be turned off, and are not for every caller
 			if api.Serves(target.Family) && info.Caller.May(target.Action(http.MethodGet)) {
