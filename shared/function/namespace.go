@@ -20,7 +20,7 @@ const AnnotationSleepAll = "SlimFaas/SleepAll"
 // timeout's long name comes first, because it takes precedence.
 var defaultKeys = []string{
 	AnnotationTimeoutSecondBeforeSetReplicasMin, AnnotationIdleTimeout, AnnotationSchedule, AnnotationReplicasMin,
-	AnnotationWakeGroup, AnnotationWaitingPage, AnnotationNoWakeUserAgents,
+	AnnotationWakeGroup, AnnotationWaitingPage, AnnotationNoWakeUserAgents, AnnotationWakeOnDeploy,
 }
 
 // noHost is an entry of SlimFaas/Host that claims nothing. Unlike an empty list, it keeps /function/NAME/ closed to
@@ -101,10 +101,10 @@ func (a annotationSet) readDefaults() map[string]string {
 func (a annotationSet) readHostTemplates() []string {
 	var templates []string
 	for _, item := range a.stringList(AnnotationHost) {
-		example, ok := userinput.Host(expandPlaceholders(item, "a", "b"))
+		example, ok := userinput.Host(expandTemplate(item, "a", "b", "c.test"))
 		if !ok || IsReservedHost(example) || strings.ContainsAny(item, ":/") {
-			a.diag.addProblem(AnnotationHost, item, "a host name without a scheme, port or path, which may contain {name} "+
-				"and {namespace}, as in {name}-{namespace}.preview.example.com")
+			a.diag.addProblem(AnnotationHost, item, "a host name without a scheme, port or path, which may contain {name}, "+
+				"{namespace} and {host}, as in {host}-{namespace}.preview.example.com")
 			item = noHost
 		}
 		templates = append(templates, item)
@@ -114,6 +114,13 @@ func (a annotationSet) readHostTemplates() []string {
 
 func expandPlaceholders(text, name, namespace string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(text, "{name}", name), "{namespace}", namespace)
+}
+
+// expandTemplate expands a Namespace's host name for a function that declares the host name declared. {host} is the
+// first label of that name, not counting the star of a wildcard.
+func expandTemplate(template, name, namespace, declared string) string {
+	label, _, _ := strings.Cut(strings.TrimPrefix(declared, "*."), ".")
+	return expandPlaceholders(strings.ReplaceAll(template, "{host}", label), name, namespace)
 }
 
 // WithHosts returns the annotations of a Kubernetes workload with its final SlimFaas/Host: the placeholders are
@@ -136,9 +143,9 @@ func (n *Namespace) WithHosts(name, namespace string, annotations map[string]str
 			continue
 		}
 		for _, template := range n.hostTemplates {
-			entry.Host = expandPlaceholders(template, name, namespace)
-			if !slices.Contains(entries, entry.String()) {
-				entries = append(entries, entry.String())
+			expanded := HostPath{Host: expandTemplate(template, name, namespace, entry.Host), Path: entry.Path}.String()
+			if !slices.Contains(entries, expanded) {
+				entries = append(entries, expanded)
 			}
 		}
 	}

@@ -96,10 +96,15 @@ func TestHostTemplates(t *testing.T) {
 		"replaced own template": {template, "{name}.shop.test", "web", []string{"web-pr-1.preview.test"}},
 		"paths stay":            {"Host={namespace}.test", "shop.test/api,shop.test/v1/a", "api", []string{"pr-1.test/api", "pr-1.test/v1/a"}},
 		"several templates":     {"Host={namespace}.a.test,{namespace}.b.test", "shop.test", "web", []string{"pr-1.a.test", "pr-1.b.test"}},
-		"backend":               {template, "", "api", nil},
-		"invalid declaration":   {template, "localhost,no host!", "api", nil},
-		"invalid template":      {"Host={nme}.test", "shop.test", "web", nil},
-		"long label":            {template, "shop.test", strings.Repeat("a", 60), nil},
+		"declared labels": {
+			"Host={host}-{namespace}.a.test,{host}.b.test", "Shop.x.test/api,admin.test", "web",
+			[]string{"admin-pr-1.a.test", "admin.b.test", "shop-pr-1.a.test/api", "shop.b.test/api"},
+		},
+		"label of a wildcard": {"Host={host}-{namespace}.test", "shop.test,*.shop.test", "web", []string{"shop-pr-1.test"}},
+		"backend":             {template, "", "api", nil},
+		"invalid declaration": {template, "localhost,no host!", "api", nil},
+		"invalid template":    {"Host={nme}.test", "shop.test", "web", nil},
+		"long label":          {template, "shop.test", strings.Repeat("a", 60), nil},
 	} {
 		n := function.ParseNamespace(annotationsOf(test.namespace))
 		spec, problems := function.Parse("f", n.WithHosts(test.workload, "pr-1", annotationsOf("Host="+test.declared)))
@@ -112,6 +117,16 @@ func TestHostTemplates(t *testing.T) {
 		}
 		if want := test.declared != ""; spec.HasOwnHost != want { // or external callers could use /function/NAME/
 			t.Errorf("%s: HasOwnHost = %v, want %v", name, spec.HasOwnHost, want)
+		}
+	}
+}
+
+func TestWakeOnDeployIsADefault(t *testing.T) {
+	n := function.ParseNamespace(annotationsOf("WakeOnDeploy=true"))
+	for own, want := range map[string]bool{"Function=true": true, "WakeOnDeploy=false": false} {
+		merged, _ := n.WithDefaults(annotationsOf(own))
+		if spec, _ := function.Parse("f", merged); spec.WakeOnDeploy != want {
+			t.Errorf("%s: WakeOnDeploy = %v, want %v", own, spec.WakeOnDeploy, want)
 		}
 	}
 }
