@@ -24,12 +24,13 @@ const (
 )
 
 type WatchHostsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Known         uint64                 `protobuf:"fixed64,1,opt,name=known,proto3" json:"known,omitempty"` // the revision that the edge has; 0: none
-	WaitMs        uint64                 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	AllowStale    bool                   `protobuf:"varint,3,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"` // a follower responds at once from its own state, instead of returning NotLeader
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Known           uint64                 `protobuf:"fixed64,1,opt,name=known,proto3" json:"known,omitempty"` // the revision that the caller has; 0: none
+	WaitMs          uint64                 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	AllowStale      bool                   `protobuf:"varint,3,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`                // a follower responds at once from its own state, instead of returning NotLeader
+	OutsidePreviews bool                   `protobuf:"varint,4,opt,name=outside_previews,json=outsidePreviews,proto3" json:"outside_previews,omitempty"` // asks for owners instead of hosts
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchHostsRequest) Reset() {
@@ -83,11 +84,20 @@ func (x *WatchHostsRequest) GetAllowStale() bool {
 	return false
 }
 
+func (x *WatchHostsRequest) GetOutsidePreviews() bool {
+	if x != nil {
+		return x.OutsidePreviews
+	}
+	return false
+}
+
 type WatchHostsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"fixed64,1,opt,name=revision,proto3" json:"revision,omitempty"` // equal to known: nothing has changed, and hosts is left out
-	Hosts         []string               `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`         // names and wildcards, in lower case
-	AppliedIndex  uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Revision     uint64                 `protobuf:"fixed64,1,opt,name=revision,proto3" json:"revision,omitempty"` // equal to known: nothing has changed, and the names are left out
+	Hosts        []string               `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`         // names and wildcards, in lower case
+	AppliedIndex uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	// owners maps the names and wildcards that were reserved outside the previews to their functions.
+	Owners        map[string]string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,20 +153,32 @@ func (x *WatchHostsResponse) GetAppliedIndex() uint64 {
 	return 0
 }
 
+func (x *WatchHostsResponse) GetOwners() map[string]string {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
 var File_hosts_proto protoreflect.FileDescriptor
 
 const file_hosts_proto_rawDesc = "" +
 	"\n" +
-	"\vhosts.proto\x12\vslimfaas.v1\"c\n" +
+	"\vhosts.proto\x12\vslimfaas.v1\"\x8e\x01\n" +
 	"\x11WatchHostsRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x06R\x05known\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\x04R\x06waitMs\x12\x1f\n" +
 	"\vallow_stale\x18\x03 \x01(\bR\n" +
-	"allowStale\"k\n" +
+	"allowStale\x12)\n" +
+	"\x10outside_previews\x18\x04 \x01(\bR\x0foutsidePreviews\"\xeb\x01\n" +
 	"\x12WatchHostsResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x06R\brevision\x12\x14\n" +
 	"\x05hosts\x18\x02 \x03(\tR\x05hosts\x12#\n" +
-	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex2\\\n" +
+	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12C\n" +
+	"\x06owners\x18\x04 \x03(\v2+.slimfaas.v1.WatchHostsResponse.OwnersEntryR\x06owners\x1a9\n" +
+	"\vOwnersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\\\n" +
 	"\vHostService\x12M\n" +
 	"\n" +
 	"WatchHosts\x12\x1e.slimfaas.v1.WatchHostsRequest\x1a\x1f.slimfaas.v1.WatchHostsResponseB/Z-github.com/slimfaas/slimfaas/shared/wire;wireb\x06proto3"
@@ -173,19 +195,21 @@ func file_hosts_proto_rawDescGZIP() []byte {
 	return file_hosts_proto_rawDescData
 }
 
-var file_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_hosts_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_hosts_proto_goTypes = []any{
 	(*WatchHostsRequest)(nil),  // 0: slimfaas.v1.WatchHostsRequest
 	(*WatchHostsResponse)(nil), // 1: slimfaas.v1.WatchHostsResponse
+	nil,                        // 2: slimfaas.v1.WatchHostsResponse.OwnersEntry
 }
 var file_hosts_proto_depIdxs = []int32{
-	0, // 0: slimfaas.v1.HostService.WatchHosts:input_type -> slimfaas.v1.WatchHostsRequest
-	1, // 1: slimfaas.v1.HostService.WatchHosts:output_type -> slimfaas.v1.WatchHostsResponse
-	1, // [1:2] is the sub-list for method output_type
-	0, // [0:1] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: slimfaas.v1.WatchHostsResponse.owners:type_name -> slimfaas.v1.WatchHostsResponse.OwnersEntry
+	0, // 1: slimfaas.v1.HostService.WatchHosts:input_type -> slimfaas.v1.WatchHostsRequest
+	1, // 2: slimfaas.v1.HostService.WatchHosts:output_type -> slimfaas.v1.WatchHostsResponse
+	2, // [2:3] is the sub-list for method output_type
+	1, // [1:2] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_hosts_proto_init() }
@@ -199,7 +223,7 @@ func file_hosts_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_hosts_proto_rawDesc), len(file_hosts_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -6976,7 +6976,9 @@ type FunctionRecord struct {
 	// outside_addresses is set only in the record named environment.AddressesRecord.
 	OutsideAddresses *OutsideAddresses `protobuf:"bytes,180,opt,name=outside_addresses,json=outsideAddresses,proto3" json:"outside_addresses,omitempty"`
 	// followers is set only in the records named with FollowersRecordPrefix, whose reason says why they run or sleep.
-	Followers     []*Follower `protobuf:"bytes,200,rep,name=followers,proto3" json:"followers,omitempty"`
+	Followers []*Follower `protobuf:"bytes,200,rep,name=followers,proto3" json:"followers,omitempty"`
+	// in_preview is set if the function's Kubernetes Namespace is a preview.
+	InPreview     bool `protobuf:"varint,159,opt,name=in_preview,json=inPreview,proto3" json:"in_preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7331,6 +7333,13 @@ func (x *FunctionRecord) GetFollowers() []*Follower {
 		return x.Followers
 	}
 	return nil
+}
+
+func (x *FunctionRecord) GetInPreview() bool {
+	if x != nil {
+		return x.InPreview
+	}
+	return false
 }
 
 // OutsideAddresses helps an edge to tell outside callers from a pod whose address is late. It is empty while there is
@@ -12327,7 +12336,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xb2\x0e\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd2\x0e\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12378,7 +12387,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\x12E\n" +
 	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\x12K\n" +
 	"\x11outside_addresses\x18\xb4\x01 \x01(\v2\x1d.slimfaas.v1.OutsideAddressesR\x10outsideAddresses\x124\n" +
-	"\tfollowers\x18\xc8\x01 \x03(\v2\x15.slimfaas.v1.FollowerR\tfollowers\"l\n" +
+	"\tfollowers\x18\xc8\x01 \x03(\v2\x15.slimfaas.v1.FollowerR\tfollowers\x12\x1e\n" +
+	"\n" +
+	"in_preview\x18\x9f\x01 \x01(\bR\tinPreview\"l\n" +
 	"\x10OutsideAddresses\x12\x14\n" +
 	"\x05known\x18\x01 \x03(\fR\x05known\x12\x1a\n" +
 	"\breleased\x18\x02 \x03(\fR\breleased\x12&\n" +

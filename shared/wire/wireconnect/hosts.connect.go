@@ -41,7 +41,7 @@ const (
 
 // HostServiceClient is a client for the slimfaas.v1.HostService service.
 type HostServiceClient interface {
-	// WatchHosts returns the reserved host names to an edge. It waits for a change, for up to wait_ms.
+	// WatchHosts returns the reserved host names to an edge or a scaler. It waits for a change, for up to wait_ms.
 	WatchHosts(context.Context, *connect.Request[wire.WatchHostsRequest]) (*connect.Response[wire.WatchHostsResponse], error)
 }
 
@@ -77,7 +77,7 @@ func (c *hostServiceClient) WatchHosts(ctx context.Context, req *connect.Request
 
 // HostServiceHandler is an implementation of the slimfaas.v1.HostService service.
 type HostServiceHandler interface {
-	// WatchHosts returns the reserved host names to an edge. It waits for a change, for up to wait_ms.
+	// WatchHosts returns the reserved host names to an edge or a scaler. It waits for a change, for up to wait_ms.
 	WatchHosts(context.Context, *connect.Request[wire.WatchHostsRequest]) (*connect.Response[wire.WatchHostsResponse], error)
 }
 
