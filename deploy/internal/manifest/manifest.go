@@ -120,12 +120,14 @@ type Function struct {
 }
 
 // MaxReplicas returns the largest number of replicas that the annotations allow: Scale.ReplicaMax if it is
-// set, and otherwise ReplicasAtStart or 1, whichever is larger. In both cases it is at least ReplicasMin.
+// set, but at least every minimum, including those of its schedule.
 func (f Function) MaxReplicas() int {
+	idle, active := f.Spec.HighestScheduledMinimums()
+	replicas := max(f.Spec.ActiveReplicas(), idle, active)
 	if s := f.Spec.Scale; s != nil && s.ReplicaMax != nil {
-		return max(*s.ReplicaMax, f.Spec.ReplicasMin)
+		return max(*s.ReplicaMax, replicas)
 	}
-	return max(f.Spec.ReplicasAtStart, f.Spec.ReplicasMin, 1)
+	return replicas
 }
 
 // Shutdown configures how a replica is stopped: a POST to Path if it is set, then Signal, and SIGKILL after

@@ -459,6 +459,29 @@ Processes: {api: {Command: [x], Port: AUTO, RestartPolicy: OnFailure}}
 	}
 }
 
+func TestKeysOfDotnetAreAccepted(t *testing.T) {
+	t.Parallel()
+	m, err := readManifestTexts(t, nil, `
+schemaVersion: 1
+cluster: {exposeLogs: true, nodeH2cPortBase: 30031}
+functions:
+  shop:
+    command: [x]
+    annotations:
+      SlimFaas/MinActiveReplicas: "2"
+      SlimFaas/Schedule: '{"TimeZoneID": "UTC", "Default": {"ScaleDownTimeout": [{"MinActiveReplicas": 4}]}}'
+`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(m.Warnings) != 1 || !strings.Contains(m.Warnings[0].String(), "nodeH2cPortBase") {
+		t.Errorf("Warnings = %v, want one about nodeH2cPortBase", m.Warnings)
+	}
+	if got := m.Functions[0].MaxReplicas(); got != 4 {
+		t.Errorf("MaxReplicas() = %d, want the schedule's 4", got)
+	}
+}
+
 func TestExpandPlaceholders(t *testing.T) {
 	t.Parallel()
 	text := "a-{port}-{replica}-{other}"

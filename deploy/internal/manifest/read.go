@@ -178,10 +178,16 @@ func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	if base := n.get("raftPortBase"); base != nil {
 		c.RaftPortBase = b.readPort(base, "cluster.raftPortBase", 0)
 	}
-	if base := n.get("nodeHttpPortBase"); base != nil {
-		b.readPort(base, "cluster.nodeHttpPortBase", 0)
+	for _, key := range []string{"nodeHttpPortBase", "nodeH2cPortBase"} {
+		if base := n.get(key); base != nil {
+			b.readPort(base, "cluster."+key, 0)
+			m.Warnings = append(m.Warnings,
+				b.problemAt(base, "cluster."+key, "is ignored: queue nodes have no HTTP port of their own"))
+		}
+	}
+	if exposeLogs := n.get("exposeLogs"); !b.readBool(exposeLogs, "cluster.exposeLogs", true) {
 		m.Warnings = append(m.Warnings,
-			b.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP port of their own"))
+			b.problemAt(exposeLogs, "cluster.exposeLogs", "is ignored: operators can always read logs, and nobody else can"))
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false

@@ -80,7 +80,7 @@ var root = object(map[string]*shape{
 		"nodes": stringValue, "edges": stringValue, "scalers": stringValue, "tls": stringValue,
 		"entrypointPort": stringValue, "nodeHttpPortBase": stringValue,
 		"raftPortBase": stringValue, "nodeLogLevel": stringValue,
-		"pagePort": stringValue,
+		"pagePort": stringValue, "nodeH2cPortBase": stringValue, "exposeLogs": stringValue,
 	}),
 	"processPorts": object(map[string]*shape{"from": stringValue, "to": stringValue}),
 	"state":        object(map[string]*shape{"mode": stringValue, "directory": stringValue}),

@@ -269,6 +269,12 @@ sections:
       - name: cluster.nodeHttpPortBase
         type: port
         description: Accepted for compatibility with SlimFaas for .NET, and ignored with a warning.
+      - name: cluster.nodeH2cPortBase
+        type: port
+        description: Accepted for compatibility with SlimFaas for .NET, and ignored with a warning.
+      - name: cluster.exposeLogs
+        type: boolean
+        description: Accepted for compatibility with SlimFaas for .NET. Operators can always read logs, so `false` causes a warning.
       - name: processPorts
         type: mapping
         description: The range from which functions and processes get their ports.
