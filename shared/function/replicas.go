@@ -55,7 +55,7 @@ func (s *Specification) At(now time.Time) *Specification {
 	current := *s
 	if rule.MinIdleReplicas != nil {
 		current.ReplicasMin = *rule.MinIdleReplicas
-		current.ReplicasMinFrom = AnnotationSchedule
+		current.ReplicasMinFrom = "the minimum in " + AnnotationSchedule
 	}
 	if rule.MinActiveReplicas != nil {
 		current.ReplicasAtStart = *rule.MinActiveReplicas
@@ -63,7 +63,7 @@ func (s *Specification) At(now time.Time) *Specification {
 	return &current
 }
 
-// ReplicasMinKey returns the annotation that sets ReplicasMin.
+// ReplicasMinKey names what sets ReplicasMin, for messages.
 func (s *Specification) ReplicasMinKey() string {
 	return cmp.Or(s.ReplicasMinFrom, AnnotationReplicasMin)
 }

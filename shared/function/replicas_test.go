@@ -65,8 +65,8 @@ func TestScheduleSetsMinimums(t *testing.T) {
 		key          string
 	}
 	for hour, want := range map[int]settings{
-		1:  {0, 2, 10 * time.Minute, function.AnnotationSchedule},
-		9:  {3, 5, 10 * time.Minute, function.AnnotationSchedule},
+		1:  {0, 2, 10 * time.Minute, "the minimum in SlimFaas/Schedule"},
+		9:  {3, 5, 10 * time.Minute, "the minimum in SlimFaas/Schedule"},
 		13: {1, 4, 30 * time.Second, function.AnnotationMinIdleReplicas},
 		17: {1, 2, 0, function.AnnotationMinIdleReplicas},
 	} {

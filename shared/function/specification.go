@@ -16,7 +16,7 @@ type Specification struct {
 	// At applies the schedule to both.
 	ReplicasMin     int `json:"ReplicasMin"`
 	ReplicasAtStart int `json:"ReplicasAtStart"`
-	// ReplicasMinFrom names the annotation that sets ReplicasMin, if that is not SlimFaas/ReplicasMin.
+	// ReplicasMinFrom names what sets ReplicasMin, if that is not SlimFaas/ReplicasMin.
 	ReplicasMinFrom string `json:"ReplicasMinFrom,omitempty"`
 	// TimeoutSecondBeforeSetReplicasMin is the idle time in seconds after which the function scales down to
 	// ReplicasMin. Zero means immediately.

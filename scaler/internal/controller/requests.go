@@ -91,7 +91,7 @@ func (t *leaderTerm) planScaleUp(
 	}
 	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
 	// wait, so it bypasses the waker. So does a member of an exclusive group, whose start needs the epoch.
-	if !isMember && current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
+	if !isMember && current.DesiredReplicas == 0 && targetReplicas == f.Spec.At(now).ActiveReplicas() &&
 		st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff {
 		t.Waker.WakeForLeader(f.Name)
 		return now.Add(time.Second)

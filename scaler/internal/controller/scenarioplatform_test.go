@@ -210,7 +210,7 @@ func (s *scenario) WakeForLeader(name string) {
 	defer s.mu.Unlock()
 	if w := s.workload(name); w.DesiredReplicas == 0 && !time.Now().Before(w.unreachableUntil) {
 		s.notef("%s woken", name)
-		s.setReplicas(w, decide.ReplicasOnWake(s.workloadSet.Snapshot().Functions[name].Spec), nil)
+		s.setReplicas(w, s.workloadSet.Snapshot().Functions[name].Spec.ActiveReplicas(), nil)
 	}
 }
 

@@ -19,7 +19,7 @@ type Kind int
 // The kinds of decision. Those from IdleScaleDown on can lower the replica count.
 const (
 	NoChange       Kind = iota // the function keeps its current replica count
-	ScaleUp                    // scale up for a wake or for ReplicasMin
+	ScaleUp                    // scale up for a wake or for a minimum
 	Unmanaged                  // SlimFaas does not scale it: it is misconfigured, stopped, completed or scaled externally
 	IdleScaleDown              // the idle timeout has passed
 	ManualOverride             // an operator pinned the count
@@ -102,7 +102,8 @@ func (d *Decision) StopsAllAtOnce() bool {
 func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision {
 	need := ev.needs[f.Name]
 	awake := need.awakeReason()
-	startCount, minReplicas := ReplicasOnWake(f.Spec), f.Spec.ReplicasMin
+	startCount, minReplicas := f.Spec.ActiveReplicas(), f.Spec.ReplicasMin
+	minimumKey := f.Spec.ReplicasMinKey()
 	idleTimeout := f.Spec.IdleTimeout(ev.now)
 	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause.code == ""
 	mustRun := need.cause.code != "" ||
@@ -123,17 +124,6 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	if f.RequestedReplicas < max(minReplicas, 1) && (mustRun || f.RequestedReplicas < minReplicas) {
 		return ev.decideStart(f, mustRun, unreadyDeps)
 	}
-	// A single replica was started to verify a deployment. Now that calls have arrived, scale to the full
-	// start count.
-	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f).code != "" {
-		return Decision{
-			Replicas:          startCount,
-			Kind:              ScaleUp,
-			Reason:            awake.text,
-			Code:              awake.code,
-			WhatWouldChangeIt: ev.describeSleep(need, startCount, minReplicas, idleTimeout),
-		}
-	}
 	if f.StayAwakeReason != "" && f.RequestedReplicas > minReplicas {
 		d := Decision{
 			Replicas:          f.RequestedReplicas,
@@ -141,6 +131,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			Code:              function.CodeNoScaleDown,
 			WhatWouldChangeIt: "stays awake until that changes, and then its idle timeout begins",
 		}
+		ev.applyActiveMinimum(f, &d, unreadyDeps)
 		ev.applyAutoscaling(f, &d)
 		return d
 	}
@@ -195,18 +186,19 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	case isIdle:
 		return Decision{
 			Replicas:          f.RequestedReplicas,
-			Reason:            fmt.Sprintf("idle, kept at %d by SlimFaas/ReplicasMin", minReplicas),
+			Reason:            fmt.Sprintf("idle, kept at %d by %s", minReplicas, minimumKey),
 			Code:              function.CodeMinimum,
-			WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
+			WhatWouldChangeIt: "keeps this replica count until " + minimumKey + " changes",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	default:
 		d := Decision{
-			Replicas:          f.RequestedReplicas,
-			Reason:            awake.text,
-			Code:              awake.code,
-			WhatWouldChangeIt: ev.describeSleep(need, f.RequestedReplicas, minReplicas, idleTimeout),
+			Replicas: f.RequestedReplicas,
+			Reason:   awake.text,
+			Code:     awake.code,
 		}
+		ev.applyActiveMinimum(f, &d, unreadyDeps)
+		d.WhatWouldChangeIt = ev.describeSleep(f, need, d.Replicas)
 		if need.cause.code == "" || !f.LastWakeRequestAt.IsZero() {
 			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeRequestAt.Add(WakeTTL))
 		}
@@ -222,18 +214,18 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 // besides that minimum needs it.
 func (ev *Evaluator) decideStart(f *Function, mustRun bool, unreadyDeps []string) Decision {
 	need := ev.needs[f.Name]
-	minReplicas := f.Spec.ReplicasMin
+	minReplicas, minimumKey := f.Spec.ReplicasMin, f.Spec.ReplicasMinKey()
 	d := Decision{
 		Replicas:          minReplicas,
 		Kind:              ScaleUp,
-		Reason:            fmt.Sprintf("SlimFaas/ReplicasMin is %d", minReplicas),
+		Reason:            fmt.Sprintf("%s is %d", minimumKey, minReplicas),
 		Code:              function.CodeMinimum,
-		WhatWouldChangeIt: "keeps this replica count until SlimFaas/ReplicasMin changes",
+		WhatWouldChangeIt: "keeps this replica count until " + minimumKey + " changes",
 	}
 	if mustRun {
 		awake := need.awakeReason()
 		d.UndoesUserStop = f.StoppedByUser
-		d.Replicas = ReplicasOnWake(f.Spec)
+		d.Replicas = f.Spec.ActiveReplicas()
 		d.Reason = awake.text
 		d.Code = awake.code
 		if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f).code == "" {
@@ -242,7 +234,7 @@ func (ev *Evaluator) decideStart(f *Function, mustRun bool, unreadyDeps []string
 		if need.cause.code == function.CodeDeployed {
 			d.Replicas = max(minReplicas, 1)
 		}
-		d.WhatWouldChangeIt = ev.describeSleep(need, d.Replicas, minReplicas, f.Spec.IdleTimeout(ev.now))
+		d.WhatWouldChangeIt = ev.describeSleep(f, need, d.Replicas)
 	}
 	if len(unreadyDeps) > 0 {
 		d.DepsBlockingStart = unreadyDeps
@@ -255,6 +247,23 @@ func (ev *Evaluator) decideStart(f *Function, mustRun bool, unreadyDeps []string
 	return d
 }
 
+// applyActiveMinimum raises an awake function to its active minimum within the idle timeout of a call or wake. Starting
+// and becoming ready do not count, so a function that runs only for its idle minimum stays at that.
+func (ev *Evaluator) applyActiveMinimum(f *Function, d *Decision, unreadyDeps []string) {
+	if d.Replicas >= f.Spec.ActiveReplicas() || len(unreadyDeps) > 0 || f.ExternalAutoscaler != "" || f.StoppedByUser {
+		return
+	}
+	need := ev.needs[f.Name]
+	activeAt := need.lastPropagatingActivityAt
+	if !f.isVerifyingDeploy(ev.now) { // the functions that were deployed with it are starting too
+		activeAt = latestTime(activeAt, need.lastWokenByOthersAt)
+	}
+	if activeAt.After(f.ForcedToSleepAt) && !ev.now.After(activeAt.Add(f.Spec.IdleTimeout(ev.now))) {
+		d.Replicas = f.Spec.ActiveReplicas()
+		d.Kind = ScaleUp
+	}
+}
+
 // applyAutoscaling adjusts d to the load of an awake function that has a scaling target or metric triggers.
 func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	if f.AutoscalerInputs == nil || f.ExternalAutoscaler != "" {
@@ -265,7 +274,7 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 		Now:                     ev.now,
 		Rules:                   f.Spec.Scale,
 		CurrentReplicas:         f.RequestedReplicas,
-		MinReplicas:             ReplicasOnWake(f.Spec),
+		MinReplicas:             f.Spec.ActiveReplicas(),
 		Counts:                  f.AutoscalerInputs.Counts,
 		IncompleteReason:        f.AutoscalerInputs.IncompleteReason,
 		MaxAsyncCalls:           f.Spec.NumberParallelRequest,
@@ -371,14 +380,15 @@ func (ev *Evaluator) explainRateLimit(f *Function, d *Decision) {
 	case d.Code == function.CodeIdle && staysAwake:
 		d.Reason = cause.text
 		d.Code = cause.code
-		d.WhatWouldChangeIt = ev.describeSleep(wakeNeed{cause: cause}, d.Replicas, f.Spec.ReplicasMin, idleTimeout)
+		d.WhatWouldChangeIt = ev.describeSleep(f, wakeNeed{cause: cause}, d.Replicas)
 	}
 }
 
 // describeSleep explains when an awake function will scale down.
-func (ev *Evaluator) describeSleep(need wakeNeed, replicas, minReplicas int, idleTimeout time.Duration) string {
+func (ev *Evaluator) describeSleep(f *Function, need wakeNeed, replicas int) string {
+	minReplicas, idleTimeout := f.Spec.ReplicasMin, f.Spec.IdleTimeout(ev.now)
 	if minReplicas > 0 && replicas <= minReplicas {
-		return fmt.Sprintf("stays at its minimum replica count of %d (SlimFaas/ReplicasMin)", minReplicas)
+		return fmt.Sprintf("stays at its minimum replica count of %d (%s)", minReplicas, f.Spec.ReplicasMinKey())
 	}
 	outcome := "sleeps"
 	if minReplicas > 0 {

@@ -83,7 +83,7 @@ func TestDecideWithDependencies(t *testing.T) {
 					f.ReadyReplicas = 1
 				}),
 			},
-			wantReplicas: map[string]int{"shop": 1, "db": 1},
+			wantReplicas: map[string]int{"shop": 1, "db": 2},
 		},
 		"an unknown dependency counts as ready, with a warning": {
 			functions:       []*decide.Function{newFunction("shop", combine(dependsOn("mysql"), withPendingCall))},

@@ -6,7 +6,7 @@ import "github.com/slimfaas/slimfaas/shared/function"
 // override. Nothing else would, until the function sleeps. The decision keeps the override's code, so that it is
 // repeated until the surplus replicas have drained.
 func (f *Function) undoEndedOverride(d *Decision) {
-	usualCount := ReplicasOnWake(f.Spec)
+	usualCount := f.Spec.ActiveReplicas()
 	if !f.FollowedOverride || f.RequestedReplicas == usualCount || f.ExternalAutoscaler != "" || f.StayAwakeReason != "" {
 		return
 	}

@@ -344,7 +344,7 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 // readyThreshold returns how many ready replicas f needs before its dependents may start: its start count,
 // unless it is meant to have fewer.
 func (ev *Evaluator) readyThreshold(f *Function) int {
-	threshold := ReplicasOnWake(f.Spec)
+	threshold := f.Spec.ActiveReplicas()
 	if f.ExternallyManaged {
 		threshold = 1
 	}

@@ -28,7 +28,7 @@ const nextAttemptWindow = 2 * time.Second
 // is safe.
 type Function struct {
 	Name string
-	Spec *function.Specification
+	Spec *function.Specification // with the minimums of this moment; see Specification.At
 	// Namespace scopes the name of its wake group. SharedActivity is nil unless it has a wake group and a TCP port.
 	Namespace      string
 	SharedActivity *SharedActivity
@@ -237,14 +237,6 @@ func (f *Function) isVerifyingDeploy(now time.Time) bool {
 func (f *Function) isStartOverdue(now time.Time) bool {
 	return f.RequestedReplicas > 0 && f.ReadyReplicas == 0 && !f.UnreadySince.IsZero() &&
 		!now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
-}
-
-// ReplicasOnWake is how many replicas a wake starts: ReplicasAtStart, but at least ReplicasMin and 1.
-func ReplicasOnWake(spec *function.Specification) int {
-	if spec == nil {
-		return 1
-	}
-	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
 }
 
 // activeOverride returns the pinned replica count, clamped to the function's limits, if an override is in

@@ -119,7 +119,7 @@ func (ev *Evaluator) blocksCalls(dep *Function) bool {
 	return dep.ReadyReplicas == 0 && !staysAsleep && !dep.isStartOverdue(ev.now)
 }
 
-// followSchedule asks for another decision when f's schedule next wakes it or changes its idle timeout.
+// followSchedule asks for another decision when f's schedule next wakes it or changes its rules.
 func (ev *Evaluator) followSchedule(f *Function, d *Decision) {
 	// NextScheduleChange loads a time zone, so skip it when there are no rules.
 	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 {
@@ -177,8 +177,8 @@ func (ev *Evaluator) applyRestart(f *Function, d *Decision) {
 	}
 	demand.HowToStopAll = "run " + ev.suggest.Command("sleep", f.Name)
 	if f.Spec.ReplicasMin > 0 {
-		demand.HowToStopAll = fmt.Sprintf("run %s and %s (SlimFaas/ReplicasMin rules out %s)",
-			ev.suggest.Command("pause", f.Name), ev.suggest.Command("resume", f.Name), ev.suggest.Command("sleep", f.Name))
+		demand.HowToStopAll = fmt.Sprintf("run %s and %s (%s rules out %s)", ev.suggest.Command("pause", f.Name),
+			ev.suggest.Command("resume", f.Name), f.Spec.ReplicasMinKey(), ev.suggest.Command("sleep", f.Name))
 	}
 	if d.Kind == Unmanaged {
 		demand.UnmanagedReason = d.Reason

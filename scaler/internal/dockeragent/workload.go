@@ -80,7 +80,7 @@ func (w *workload) problems() []string {
 // replicasAtStart returns how many replicas the function gets when it wakes.
 func (w *workload) replicasAtStart() int {
 	spec, _ := function.Parse(w.name, w.annotations())
-	return max(1, spec.ReplicasAtStart, spec.ReplicasMin)
+	return spec.At(time.Now()).ActiveReplicas()
 }
 
 func (w *workload) hasClone() bool {

@@ -98,7 +98,7 @@ func (r *deltaReporter) reportFunction(now time.Time, name string, current *work
 	replicas := &wire.StatsLevel{
 		Replicas:        uint32(current.DesiredReplicas),
 		Namespace:       current.Namespace,
-		ReplicasAtStart: uint32(max(1, current.Spec.ReplicasAtStart, current.Spec.ReplicasMin)),
+		ReplicasAtStart: uint32(current.Spec.ActiveReplicas()),
 	}
 	if !proto.Equal(replicas, f.reportedReplicas) {
 		f.reportedReplicas = replicas

@@ -342,7 +342,7 @@ func (w *Waker) startDueWakes(
 // sendWake sends one request to the orchestrator and records the outcome.
 func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
 	startedAt := time.Now()
-	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.ReplicasOnWake(f.Spec))
+	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, f.Spec.At(startedAt).ActiveReplicas())
 	var conflict *orchestrator.ConflictError
 	if errors.As(err, &conflict) {
 		response = conflict.Current
@@ -399,7 +399,7 @@ func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []str
 		visited[f.Name] = true
 		functions = append(functions, &decide.Function{
 			Name:               f.Name,
-			Spec:               f.Spec,
+			Spec:               f.Spec.At(now),
 			HasInvalidConfig:   len(f.ConfigErrors) > 0,
 			ExternallyManaged:  f.ExternallyManaged,
 			ManagedBy:          f.ManagedBy,

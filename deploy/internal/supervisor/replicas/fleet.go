@@ -163,6 +163,7 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 		return
 	}
 	w.initialized = true
+	minReplicas := w.fn.Spec.At(time.Now()).ReplicasMin
 	switch {
 	case w.fn.DebugURL != "":
 		w.desiredReplicas = 1
@@ -173,8 +174,8 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 	case len(w.fn.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
 	case f.opts.IsPaused != nil && f.opts.IsPaused(w.fn.Name): // the scaler starts it, once it is resumed
 	case w.fn.Spec.Group != nil: // only the scaler knows whose turn it is
-	case w.fn.Spec.ReplicasMin > 0:
-		f.setDesiredReplicas(w, w.fn.Spec.ReplicasMin, nil)
+	case minReplicas > 0:
+		f.setDesiredReplicas(w, minReplicas, nil)
 	}
 }
 
@@ -197,8 +198,8 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	return f.publisher.ScaleResponse(s.Function), err
 }
 
-// Wake scales a function from zero to ReplicasAtStart, or at least 1. It succeeds without a change if the
-// function already has replicas.
+// Wake scales a function from zero to its active minimum. It succeeds without a change if the function already has
+// replicas.
 func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -208,7 +209,7 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	}
 	mustStart, err := f.publisher.AdmitWake(s)
 	if mustStart {
-		n := max(1, w.fn.Spec.ReplicasAtStart)
+		n := w.fn.Spec.At(time.Now()).ActiveReplicas()
 		f.opts.Log.Info("waking function", "fn", s.Function, "to", n)
 		f.setDesiredReplicas(w, n, nil)
 	}

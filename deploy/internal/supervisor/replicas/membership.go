@@ -150,7 +150,7 @@ func (f *Fleet) Replace(fn manifest.Function, viaScaler bool) (wasAwake bool) {
 	f.workloads[fn.Name] = w
 	f.startInitialReplicas(w)
 	if wasAwake && !viaScaler && fn.DebugURL == "" {
-		f.setDesiredReplicas(w, max(1, fn.Spec.ReplicasAtStart, fn.Spec.ReplicasMin), nil)
+		f.setDesiredReplicas(w, fn.Spec.At(time.Now()).ActiveReplicas(), nil)
 	}
 	f.publish(w)
 	return wasAwake

@@ -52,6 +52,7 @@ type pathRule struct {
 
 // settingsOf returns the settings that are in effect at the given time.
 func settingsOf(spec *function.Specification, now time.Time) effectiveSettings {
+	spec = spec.At(now)
 	async := spec.Configuration.DefaultAsync
 	settings := effectiveSettings{
 		IdleTimeoutSeconds:         int(spec.IdleTimeout(now) / time.Second),
