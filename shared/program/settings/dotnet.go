@@ -1,6 +1,35 @@
 package settings
 
-import "strings"
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// refusedDotnetSettings are the settings of SlimFaas for .NET that protect a port, by canonical name, with their
+// replacements. Ignoring one would expose what it has closed or encrypted.
+var refusedDotnetSettings = map[string]string{
+	"slimfaas:publicport": "the public port also serves wake, status, and public events, streams, jobs and data, so " +
+		"let your proxy forward only /function/ and /async-function/ to EDGE_PUBLIC_ADDRESS",
+	"slimfaas:privateport": "no port opens private functions to everyone, so list the networks of their callers in " +
+		"EDGE_INTERNAL_CIDRS",
+	"slimfaas:httpsports": "set EDGE_TLS_CERT_FILE and EDGE_TLS_KEY_FILE for TLS on the public port",
+}
+
+// refuseDotnetPorts returns an error for each of refusedDotnetSettings that is set, if the program has a public port.
+func (e environment) refuseDotnetPorts(groups []settingGroup) (errs []error) {
+	if !slices.ContainsFunc(fieldsInOrder(groups), func(f field) bool { return f.name == "EDGE_PUBLIC_ADDRESS" }) {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.valueByName)) {
+		if advice := refusedDotnetSettings[trimListIndex(canonicalName(name))]; advice != "" && e.valueByName[name] != "" {
+			errs = append(errs, fmt.Errorf("%s is not supported: %s; then remove the variable "+
+				"(docs/operations/migrate-from-dotnet.md#keep-your-ports-closed)", name, advice))
+		}
+	}
+	return errs
+}
 
 // unusedDotnetSettingNotes holds the explanations shown when a setting of SlimFaas for .NET (this product's
 // predecessor) is set but this program does not read it. A key is a canonical name (lower case, with ':' for
@@ -19,6 +48,7 @@ var unusedDotnetSettingNotes = []struct{ key, note string }{
 	{"slimfaas:podscaledupbydefaultwheninfrastructurehasnevercalled",
 		"a newly discovered function counts as active, and stays awake until its idle timeout"},
 	{"slimfaas:websocketport", "WebSocket workers connect to the edge"},
+	{"slimfaas:h2cports", "the public port accepts HTTP/2 without TLS too, so point its callers there"},
 	{"slimfaas:local:", "there is no Local orchestrator; use `slimfaas up` to run functions as local processes"},
 	{"slimfaas:process:", "the process orchestrator is configured on the scaler, with SCALER_PROCESS_SOCKET"},
 	{"slimfaas:metricsscraping:", "the scaler scrapes the metrics that SlimFaas/Scale triggers query, with fixed limits"},
@@ -31,9 +61,9 @@ var unusedDotnetSettingNotes = []struct{ key, note string }{
 	{"slimfaas:exposedatametadata", "operators can always see stored data, with `slimfaas data` or in the dashboard"},
 	{"slimfaas:deadletterqueue:",
 		"dead letters are always kept, and only operators see them (docs/guides/async-calls.md)"},
-	{"slimfaas:streams:", "durable streams are not supported"},
+	{"slimfaas:streams:", "only the edge reads DefaultVisibility, and the dashboard always shows streams"},
 	{"slimfaas:asyncbodyoffloadthresholdbytes", "the queue stores request bodies itself, whatever their size"},
-	{"slimfaas:", "SlimFaas for .NET 0.88 does not have this setting either"},
+	{"slimfaas:", "SlimFaas for .NET 0.94 does not have this setting either"},
 	{"slimdata:directory", "only the queue stores state on disk (QUEUE_DATA_DIR)"},
 	{"slimdata:allowcoldstart", "queue nodes bootstrap from QUEUE_MEMBERS, which must be the same on every node"},
 	{"slimdata:", "the queue replaces SlimData; see the QUEUE_ settings in docs/configuration.md"},
@@ -84,6 +114,9 @@ func explainUnusedDotnetSetting(canonicalKey, name string) (string, bool) {
 			return "it was removed from SlimFaas for .NET", true
 		}
 		return "it is an obsolete name, which SlimFaas for .NET replaced with " + replacement, true
+	}
+	if advice, ok := refusedDotnetSettings[trimListIndex(canonicalKey)]; ok {
+		return advice, true
 	}
 	for _, n := range unusedDotnetSettingNotes {
 		if canonicalKey == n.key || trimListIndex(canonicalKey) == n.key ||

@@ -53,7 +53,7 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 	}
 	vars := newEnvironment(environ)
 
-	var errs []error
+	errs := vars.refuseDotnetPorts(groups)
 	usedAliases := map[string]bool{}
 	for _, g := range groups {
 		allParsed := true

@@ -197,8 +197,10 @@ func TestWarnings(t *testing.T) {
 		{"Kubernetes watch setting", []string{
 			"SlimFaas__KubernetesWatch__DebounceMilliseconds=300",
 		}, "this program ignores it: the cluster is always watched"},
-		{"setting added in SlimFaas for .NET 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
+		{"setting of the queue's storage", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
 			"this program ignores it: the queue stores"},
+		{"h2c port", []string{"SlimFaas__H2cPorts__0=30031"}, "the public port accepts HTTP/2"},
+		{"port of another program", []string{"SlimFaas__PrivatePort=5000"}, "EDGE_INTERNAL_CIDRS"},
 		{"setting with a replacement", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
 		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "does not have this setting either"},
 		{"obsolete .NET name", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced with SlimData__Directory"},
@@ -216,6 +218,25 @@ func TestWarnings(t *testing.T) {
 				t.Errorf("warnings = %q, want one with %q", warnings, tt.want)
 			}
 		})
+	}
+}
+
+func TestProgramWithPublicPortRefusesProtectedDotnetPorts(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{
+		"SlimFaas__PublicPort=5001":    "only /function/ and /async-function/",
+		"slimfaas:privateport=5000":    "EDGE_INTERNAL_CIDRS",
+		"SlimFaas__HttpsPorts__1=8443": "EDGE_TLS_CERT_FILE",
+		"SlimFaas__PublicPort=":        "",
+		"SlimFaas__H2cPorts__0=30031":  "",
+	} {
+		var cfg struct {
+			Address string `env:"PUBLIC_ADDRESS" doc:"Address."`
+		}
+		_, err := settings.Load("EDGE_", &cfg, []string{variable, settings.SharedEnvironmentVariable + "=true"})
+		if (err != nil) != (want != "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("Load() with %s = %v, want an error with %q, or none if that is empty", variable, err, want)
+		}
 	}
 }
 
