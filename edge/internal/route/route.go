@@ -191,6 +191,9 @@ func Parse(target string) Route {
 		if !ok {
 			continue
 		}
+		if p.action != access.Call && leavesFirstSegment(remainingPath) {
+			return Route{}
+		}
 		r.Family = p.family
 		r.Query = query
 		r.HasQuery = hasQuery
@@ -286,6 +289,28 @@ func (p *pattern) match(path, remainingPath string) (Route, bool) {
 		return r, true
 	}
 	return r, remainingPath == "" || remainingPath == "/"
+}
+
+// leavesFirstSegment reports whether the dot segments in remainingPath lead out of the segment before it. nginx applies
+// its path rules to the resolved path but forwards the raw one, so /publish-event/a/../../function/b passes a rule
+// that admits only /function/.
+func leavesFirstSegment(remainingPath string) bool {
+	if decoded, err := url.PathUnescape(remainingPath); err == nil {
+		remainingPath = decoded
+	}
+	depth := 0
+	for segment := range strings.SplitSeq(remainingPath, "/") {
+		switch segment {
+		case "", ".":
+		case "..":
+			if depth--; depth < 0 {
+				return true
+			}
+		default:
+			depth++
+		}
+	}
+	return false
 }
 
 // cutSegment splits s at the first slash.

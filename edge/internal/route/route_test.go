@@ -25,6 +25,11 @@ func TestParse(t *testing.T) {
 		{"/function/fib//a//b", route.Function, "fib", "//a//b", ""},
 		{"/function/fib/%2Fadmin%3F%25?x=%zz;y", route.Function, "fib", "/%2Fadmin%3F%25", "x=%zz;y"},
 		{"/function/fib/../other", route.Function, "fib", "/../other", ""},
+		{"/function/fib/../../other", route.Function, "fib", "/../../other", ""},
+		{"/publish-event/news/a/../b..", route.PublishEvent, "news", "/a/../b..", ""},
+		{"/publish-event/news/../../function/fib", route.Unknown, "", "", ""},
+		{"/publish-stream/news//.%2F%2e%2E/../function/fib", route.Unknown, "", "", ""},
+		{"/data/sets/..%2F..%2Ffunction%2Ffib", route.Unknown, "", "", ""},
 		{"/function/%66ib/x", route.Function, "fib", "/x", ""},
 		{"/function/Fib/x", route.Function, "Fib", "/x", ""},
 		{"/function/fib%2Fadmin", route.Function, "fib/admin", "/", ""}, // package validate rejects this name
