@@ -330,6 +330,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	}
 	migrationPage := openDocPage(t, migrationPagePath, "", "")
 	migrationPage.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
+	migrationPage.saveBlockAsFile(t, "my-overlay/ingress.yaml")
 	buildOverlay(migrationPage, "name: slimfaas-jobs", "name: slimfaas-config", "EDGE_TRUSTED_PROXIES",
 		`prometheus.io/port: "9090"`)
 

@@ -37,11 +37,10 @@ func TestMigrationGuideCommands(t *testing.T) {
 	}
 	p := openDocPage(t, migrationPagePath, "", "")
 	ingress := installDotNetStandIn(t, p)
-	entrances := map[string]entrance{
-		"the Ingress":  ingress,
-		"the NodePort": {publicURL(), client},
-		"slimfaas-http": {"http://" + kubectl(t, "get", "service", "slimfaas-http", "-n", namespace, "-o",
-			"jsonpath={.spec.clusterIP}") + ":5000", client},
+	entrances := map[string]entrance{"the Ingress": ingress}
+	for _, service := range []string{"slimfaas-http", "slimfaas-private"} {
+		ip := kubectl(t, "get", "service", service, "-n", namespace, "-o", "jsonpath={.spec.clusterIP}")
+		entrances[service] = entrance{"http://" + ip + ":5000", client}
 	}
 	awaitBackend(t, entrances, false)
 	listOldVolumes := func() string {
@@ -50,6 +49,7 @@ func TestMigrationGuideCommands(t *testing.T) {
 	oldVolumes := listOldVolumes()
 
 	p.saveBlockAsFile(t, "my-overlay/kustomization.yaml")
+	p.saveBlockAsFile(t, "my-overlay/ingress.yaml")
 	p.addToOverlay(t, `patches:
   - target: {kind: Deployment, name: slimfaas-edge}
     patch: |
@@ -67,12 +67,19 @@ func TestMigrationGuideCommands(t *testing.T) {
 	awaitBackend(t, entrances, true)
 	waitForInstallation(t, namespace, 3)
 	syncCalls.checkRecovered(t, "migration")
+	checkNothingMoreIsExposed(t, ingress)
+	// This Service stands for the callers in the namespace. It has the address that the test's helpers use.
+	applyManifest(t, `{apiVersion: v1, kind: Service, metadata: {name: tester}, spec: {type: NodePort,
+  externalTrafficPolicy: Local, selector: {app: slimfaas}, ports: [{port: 5000, nodePort: 30021}]}}`)
+	awaitBackend(t, map[string]entrance{"the test's NodePort": {publicURL(), client}}, true)
 	checkMigrated(t, p, ingress)
+	kubectl(t, "delete", "service", "-n", namespace, "tester")
 
 	accepted := asyncCalls.stop()
 	p.waitForOutput(t, "slimfaas -n slimfaas-demo calls", "No pending async calls.")
 	p.runBlock(t, "slimfaas -n slimfaas-demo streams")
 	p.runBlock(t, "kubectl delete -k my-overlay")
+	entrances["the NodePort"] = entrance{publicURL(), client}
 	awaitBackend(t, entrances, false)
 	syncCalls.checkRecovered(t, "rollback")
 	checkDelivered(t, accepted)
@@ -148,6 +155,33 @@ func replacePodNames(t *testing.T, p *docPage) {
 	kubectl(t, "apply", "-f", path)
 	if out, _ := p.tryCommand(t, search); out != "" {
 		t.Errorf("the search after the replacement found %q, want nothing", out)
+	}
+}
+
+// checkNothingMoreIsExposed checks that only function calls come in from outside the namespace. This cluster does not
+// enforce NetworkPolicies, so it reads them.
+func checkNothingMoreIsExposed(t *testing.T, ingress entrance) {
+	t.Helper()
+	for _, path := range []string{"/", "/status-functions", "/data/sets", "/job/fibonacci", "/health"} {
+		if status, body, err := ingress.send(t.Context(), http.MethodGet, path); status != http.StatusNotFound {
+			t.Errorf("GET %s through the Ingress = %d %q, %v, want 404", path, status, body, err)
+		}
+	}
+	for _, c := range []struct{ what, kind, path, want string }{
+		{"NodePort Services", "services", `{.items[?(@.spec.type=="NodePort")].metadata.name}`, ""},
+		{"ports behind the Ingress", "ingresses", `{..backend.service.port.number}`, "5000 5000"},
+		{"NetworkPolicies", "networkpolicies", `{.items[*].metadata.name}`, "slimfaas-edge slimfaas-queue slimfaas-scaler"},
+	} {
+		if got := kubectl(t, "get", c.kind, "-n", namespace, "-o", "jsonpath="+c.path); got != c.want {
+			t.Errorf("%s = %q, want %q", c.what, got, c.want)
+		}
+	}
+	rules := kubectl(t, "get", "networkpolicies", "-n", namespace, "-o", `jsonpath={range ..ingress[*]}{@}{"\n"}{end}`)
+	for rule := range strings.Lines(rules) {
+		isFromIngress := strings.Contains(rule, "namespaceSelector")
+		if !strings.Contains(rule, `"from"`) || (isFromIngress && strings.Count(rule, `"port"`) != 1) {
+			t.Errorf("a NetworkPolicy has the rule %s, want only the namespace, and the Ingress on one port", rule)
+		}
 	}
 }
 

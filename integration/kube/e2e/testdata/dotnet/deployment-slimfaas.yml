@@ -1,5 +1,5 @@
 # A stand-in for SlimFaas for .NET, with the names, settings, ports and volumes of its demo. The test serves the
-# recorder under the image's name.
+# recorder under the image's name. It listens on one port, so a second container has the public one.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: slimfaas-config, namespace: slimfaas-demo}
@@ -44,6 +44,10 @@ spec:
             - {name: slimdata, containerPort: 3262}
           readinessProbe: {httpGet: {path: /health, port: 5000}, periodSeconds: 1}
           volumeMounts: [{name: slimfaas-volume, mountPath: /database}, {name: slimfaas-backup, mountPath: /backup}]
+        - name: public
+          image: axaguildev/slimfaas:latest
+          env: [{name: PORT, value: "5001"}]
+          ports: [{name: public-http, containerPort: 5001}]
 ---
 apiVersion: v1
 kind: Service
@@ -53,3 +57,33 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: slimfaas}
   ports: [{name: http, port: 5000}, {name: slimfaas-ws, port: 5003}, {name: slimdata, port: 3262}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: slimfaas-http, namespace: slimfaas-demo}
+spec:
+  selector: {app: slimfaas}
+  ports: [{name: http, port: 5000}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: slimfaas-private, namespace: slimfaas-demo}
+spec:
+  selector: {app: slimfaas}
+  ports: [{name: http, port: 5000}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: slimfaas-public, namespace: slimfaas-demo}
+spec:
+  selector: {app: slimfaas}
+  ports: [{name: http, port: 5001}]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: slimfaas-listeners, namespace: slimfaas-demo}
+spec:
+  podSelector: {matchLabels: {app: slimfaas}}
+  ingress:
+    - ports: [{port: 5001}]
+    - {from: [{podSelector: {}}], ports: [{port: 5000}, {port: 5003}]}
