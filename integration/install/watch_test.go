@@ -178,6 +178,7 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	requirePrograms(t, "node")
 	dir := writeApp(t, "shop", map[string]string{"app.js": signalApp, "slimfaas.local.yaml": `functions:
   db: {command: node app.js db, watch: false, annotations: {SlimFaas/ReplicasMin: "1"}}
+  hot: {command: node app.js hot --hot}
   web: {command: node app.js web, shutdown: {signal: SIGINT}, annotations: {SlimFaas/DependsOn: db}}
 `})
 	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
@@ -190,15 +191,17 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 		return body
 	}
 	web := call("web")
-	db := call("db")
+	untouched := map[string]string{"db": call("db"), "hot": call("hot")} // hot reloads itself
 	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(signalApp+"// saved\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if !waitUntil(waitTimeout, func() bool { return strings.Contains(up.Output(), "web got SIGINT") }) || call("web") == web {
 		t.Fatalf("web was not restarted with its signal:\n%s", up.Output())
 	}
-	if call("db") != db || strings.Contains(up.Output(), "restarting db") {
-		t.Errorf("db was restarted:\n%s", up.Output())
+	for name, before := range untouched {
+		if call(name) != before || strings.Contains(up.Output(), "restarting "+name) {
+			t.Errorf("%s was restarted:\n%s", name, up.Output())
+		}
 	}
 }
 

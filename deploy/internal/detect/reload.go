@@ -15,10 +15,35 @@ var (
 		`(?:react-scripts|docusaurus) start|quarkus:dev|quarkusDev|runserver|flask .*--debug|rails s|` +
 		`(?:rails|hugo) server|php -S|slimfaas files|http\.server)(?: |$)`)
 	noReloadPattern = lazyregexp.MustCompile(`--no-?reload\b|\bvite (?:preview|build)\b`)
+	// partialReloaderPattern matches reloaders that miss some edits. Rails reads its initializers only once, and
+	// concurrently also runs other commands.
+	partialReloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:rails|concurrently) `)
 )
 
 // ReloadsItself reports whether a shell command that runs in dir is known to apply edits without a restart.
 func ReloadsItself(dir, command string) bool {
+	return slices.ContainsFunc(expandScripts(dir, command), func(command string) bool {
+		return isReloader(command) && !assetToolPattern.MatchString(command)
+	})
+}
+
+// NeedsNoRestart is like ReloadsItself, but only if that holds for every edit and every part of the command. A build
+// step, or a second server, applies an edit only when it is run again.
+func NeedsNoRestart(dir, command string) bool {
+	return ReloadsItself(dir, command) && !slices.ContainsFunc(expandScripts(dir, command), func(command string) bool {
+		if strings.HasPrefix(command, "cd ") {
+			return false
+		}
+		return !isReloader(command) || partialReloaderPattern.MatchString(command)
+	})
+}
+
+func isReloader(command string) bool {
+	return reloaderPattern.MatchString(command) && !noReloadPattern.MatchString(command)
+}
+
+// expandScripts returns the parts of a shell command, with the scripts of dir's package in place of their names.
+func expandScripts(dir, command string) []string {
 	const entryScript = " " // not the name of a real script
 	pr := project{dir: dir}
 	p := pr.readPackageJSON()
@@ -29,8 +54,5 @@ func ReloadsItself(dir, command string) bool {
 		p.Scripts = map[string]any{}
 	}
 	p.Scripts[entryScript] = command
-	return slices.ContainsFunc(p.scriptCommands(entryScript), func(command string) bool {
-		return reloaderPattern.MatchString(command) && !noReloadPattern.MatchString(command) &&
-			!assetToolPattern.MatchString(command)
-	})
+	return p.scriptCommands(entryScript)
 }

@@ -51,6 +51,23 @@ func TestPackageUsesManagerOfItsWorkspace(t *testing.T) {
 	}
 }
 
+func TestNeedsNoRestart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	packageWithScripts("dev", "vite", "api", "node api.js", "both", "run-p dev api").write(t, dir)
+	for command, want := range map[string]bool{
+		"npm run dev": true, "bin/vite --port {port}": true, "cd web && npx next dev": true, "slimfaas files .": true,
+		"tsc --watch & nodemon dist/a.js": true, "python3 manage.py runserver": true,
+		"bin/rails server": false, "bundle exec rails s -p 80": false, "npm run api": false, "npm run both": false,
+		`concurrently "vite" "node api.js"`: false, "tsc && node --watch dist/a.js": false, "cd web": false,
+		"vite preview": false,
+	} {
+		if got := NeedsNoRestart(dir, command); got != want {
+			t.Errorf("NeedsNoRestart(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
+
 func TestReloadsItself(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

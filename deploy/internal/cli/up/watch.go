@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/detect"
 	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
@@ -27,8 +28,8 @@ type watchTarget struct {
 	name           string // differs from the manifest's if another project already uses that name
 	restartRequest wire.LocalRestart
 	envFile        string
-	// hasOwnWatcher is set for commands such as `esbuild --watch`. Restarting such a command would make it
-	// rewrite its output, which would cause the next restart. It is restarted only when its env file changes.
+	// hasOwnWatcher is set for a command that is restarted only when its env file changes. A restart would cost `vite`
+	// its hot update, and make `esbuild --watch` rewrite its output, which would cause the next restart.
 	hasOwnWatcher bool
 }
 
@@ -44,9 +45,13 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		// A function with a DebugURL is started by the user, for example in a debugger, so it cannot be
 		// restarted.
 		if name := s.assignedName(f.Name); f.DebugURL == "" && !f.SkipsWatch {
-			target := watchTarget{name: name, restartRequest: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
 			dir := manifest.Expand(f.Dir, 0, 0)
-			byDir[dir] = append(byDir[dir], target)
+			byDir[dir] = append(byDir[dir], watchTarget{
+				name:           name,
+				restartRequest: wire.LocalRestart{Function: name},
+				envFile:        f.EnvironmentFile,
+				hasOwnWatcher:  detect.NeedsNoRestart(dir, formatCommand(f.Command)),
+			})
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
@@ -56,11 +61,12 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		// joinResult is the reply with which the supervisor, the process that runs all projects, accepted
 		// this one. It maps the names in the manifest to the assigned ones.
 		name := s.joinResult.Processes[p.Name]
+		command := formatCommand(p.Command)
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{
 			name:           name,
 			restartRequest: wire.LocalRestart{Process: name},
 			envFile:        p.EnvironmentFile,
-			hasOwnWatcher:  watcherCommandPattern.MatchString(formatCommand(p.Command)),
+			hasOwnWatcher:  watcherCommandPattern.MatchString(command) || detect.NeedsNoRestart(p.Dir, command),
 		})
 	}
 	return byDir
