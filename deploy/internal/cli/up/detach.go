@@ -101,7 +101,7 @@ func startCopyingLog(ctx context.Context, path string, out io.Writer) (stop func
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
 	// Once ctx is canceled, followLog reads to the end of the file and returns.
-	copying.Go(func() { followLog(ctx, path, offset, func(line string) { fmt.Fprintln(out, line) }) })
+	copying.Go(func() { followLog(ctx, path, offset, nil, func(line string) { fmt.Fprintln(out, line) }) })
 	return func() {
 		cancel()
 		copying.Wait()

@@ -13,11 +13,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
-// logPollInterval is the pause between checks of a log for new output.
+// logPollInterval is the pause between checks of a log for new output, where no watcher reports it.
 const logPollInterval = 200 * time.Millisecond
 
 // lifecycleLinePattern matches the lines that the supervisor (the parent of all local processes) adds to a
@@ -39,7 +40,8 @@ func logSizes(dir string) map[string]int64 {
 
 // followLog calls onLine for each line of a log after offset, except those that match lifecycleLinePattern.
 // Once ctx is done, it reads to the end and returns. The log need not exist yet, and may be rotated.
-func followLog(ctx context.Context, path string, offset int64, onLine func(string)) {
+// It reads again at each signal of changed, or polls if that is nil.
+func followLog(ctx context.Context, path string, offset int64, changed notify.Signal, onLine func(string)) {
 	var file *os.File
 	var lines *bufio.Reader
 	defer func() { file.Close() }()
@@ -75,7 +77,14 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 			}
 			return
 		}
-		notify.Sleep(ctx, logPollInterval)
+		if changed == nil {
+			notify.Sleep(ctx, logPollInterval)
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -97,6 +106,7 @@ func logPath(stateDir, name string) string { return filepath.Join(stateDir, "log
 type logFollower struct {
 	stateDir        string
 	startOffsets    map[string]int64 // by file name: the size of each log when the logFollower was created
+	watcher         *filewatch.LogWatcher
 	cancelFollowers func()
 	// startFollowing runs followLog in a new goroutine, until stop or cancelFollowers is called.
 	startFollowing func(path string, offset int64, onLine func(string)) (stop func())
@@ -111,9 +121,11 @@ func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	f := &logFollower{stateDir: stateDir, startOffsets: logSizes(filepath.Join(stateDir, "logs")), cancelFollowers: stop}
 	f.stopByPath = map[string]func(){}
+	f.watcher = filewatch.NewLogWatcher(filepath.Join(stateDir, "logs"))
 	f.startFollowing = func(path string, offset int64, onLine func(string)) func() {
 		ctx, stop := context.WithCancel(ctx)
-		f.goroutines.Go(func() { followLog(ctx, path, offset, onLine) })
+		changed := f.watcher.Subscribe(filepath.Base(path))
+		f.goroutines.Go(func() { followLog(ctx, path, offset, changed, onLine) })
 		return stop
 	}
 	return f
@@ -163,4 +175,5 @@ func (f *logFollower) paths() []string {
 func (f *logFollower) close() {
 	f.cancelFollowers()
 	f.goroutines.Wait()
+	f.watcher.Close()
 }

@@ -6,14 +6,52 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 	t.Parallel()
+	t.Run("polled", func(t *testing.T) { checkFollowLog(t, filepath.Join(t.TempDir(), "fn-shop-0.log"), nil) })
+	t.Run("watched", func(t *testing.T) {
+		dir := t.TempDir()
+		watcher := filewatch.NewLogWatcher(dir)
+		defer watcher.Close()
+		changed := watcher.Subscribe("fn-shop-0.log")
+		if changed == nil {
+			t.Fatal("Subscribe() = nil, want a signal")
+		}
+		checkFollowLog(t, filepath.Join(dir, "fn-shop-0.log"), changed)
+	})
+}
+
+func TestWatchedLogIsReadOnlyAtSignal(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "fn-shop-0.log")
+	synctest.Test(t, func(t *testing.T) {
+		changed, lines := notify.NewSignal(), make(chan string, 1)
+		go followLog(t.Context(), path, 0, changed, func(line string) { lines <- line })
+		synctest.Wait()
+		if err := os.WriteFile(path, []byte("one\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case line := <-lines:
+			t.Fatalf("read %q without a signal, want no read", line)
+		case <-time.After(time.Hour):
+		}
+		changed.Send()
+		if line := <-lines; line != "one" {
+			t.Errorf("line = %q, want %q", line, "one")
+		}
+	})
+}
+
+func checkFollowLog(t *testing.T, path string, changed notify.Signal) {
 	write := func(text string) {
 		file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err == nil {
@@ -30,7 +68,7 @@ func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 	lines, done := make(chan string, 10), make(chan struct{})
 	go func() {
 		defer close(done)
-		followLog(ctx, path, startOffset, func(line string) { lines <- line })
+		followLog(ctx, path, startOffset, changed, func(line string) { lines <- line })
 	}()
 	expectLine := func(want string) {
 		t.Helper()
