@@ -15,13 +15,17 @@ x-ours: &ours
   stop_grace_period: 10s # Docker's default; Podman would kill immediately
   logging: &logging {driver: json-file, options: {max-size: 10m, max-file: "3"}}
 
+# Each health check starts a process, which costs more than an idle program. Within the start period, Docker 27 and newer
+# check every 5 s. Older engines and Compose 1 reject start_interval.
+x-health: &health {interval: 30s, start_period: 30s, timeout: 5s, retries: 3}
+
 x-queue: &queue
   <<: *ours
   image: ${SLIMFAAS_REGISTRY:-slimfaas}/queue:${SLIMFAAS_TAG:-dev}
   depends_on: {certs: {condition: service_completed_successfully}}
   deploy: {resources: {limits: {memory: 512M}}}
   stop_grace_period: 30s
-  healthcheck: {test: [CMD, /queue, health], interval: 10s, timeout: 5s, retries: 3}
+  healthcheck: {<<: *health, test: [CMD, /queue, health]}
 
 x-queue-environment: &queue-environment
   QUEUE_MEMBERS: queue-0=queue-0,queue-1=queue-1,queue-2=queue-2
@@ -82,7 +86,7 @@ services:
     depends_on: {certs: {condition: service_completed_successfully}}
     deploy: {resources: {limits: {memory: 128M}}}
     environment: {SCALER_SECRETS_DIR: /secrets, GOMEMLIMIT: 100MiB}
-    healthcheck: {test: [CMD, /scaler, docker-driver, health], interval: 10s, timeout: 5s, retries: 3}
+    healthcheck: {<<: *health, test: [CMD, /scaler, docker-driver, health]}
     volumes:
       - ${DOCKER_SOCKET_PATH:-/var/run/docker.sock}:/var/run/docker.sock
       - docker-driver:/run/slimfaas
@@ -102,7 +106,7 @@ services:
       SCALER_BUS_URLS: tls://queue-0:4222,tls://queue-1:4222,tls://queue-2:4222
       SCALER_SECRETS_DIR: /secrets
       GOMEMLIMIT: 200MiB
-    healthcheck: {test: [CMD, /scaler, health], interval: 10s, timeout: 5s, retries: 3}
+    healthcheck: {<<: *health, test: [CMD, /scaler, health]}
     volumes: ["docker-driver:/run/slimfaas:ro", "secrets-scaler:/secrets:ro"]
 
   # The proxy that callers connect to. Inside the network, http://edge:5000 reaches all edges.
@@ -131,7 +135,8 @@ services:
       - "127.0.0.1:${EDGE_PORTS:-30021}:5000"
       - "127.0.0.1:${EDGE_OPERATOR_PORTS:-30031}:5001"
     shm_size: 64m # buffers workers' responses for slow callers; counts as memory
-    healthcheck: {test: [CMD, /edge, health], interval: 10s, timeout: 5s, retries: 3}
+    # Proxies and dependents wait for this check, which older engines first run after a whole interval.
+    healthcheck: {<<: *health, test: [CMD, /edge, health], interval: 10s}
     volumes: ["secrets-edge:/secrets:ro"]
 
   # --- Example functions. Your own need only the labels and the network.
