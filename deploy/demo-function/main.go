@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,6 +115,7 @@ func allocateMemory(megabytes string) []byte {
 
 // runJob runs the program as a one-off job instead of a server. The job depends on command:
 //   - an integer n prints the nth Fibonacci number
+//   - "fibonacci" does the same for the n in args, or for 10
 //   - "echo" prints args
 //   - "fail" returns args as an error
 //   - "work" runs until SIGTERM, takes the duration in args to save its work, and exits with 0
@@ -128,6 +130,12 @@ func runJob(command string, args []string) (isJob bool, err error) {
 			a, b = b, a+b
 		}
 		fmt.Println("fibonacci", n, "is", a)
+	case command == "fibonacci":
+		number := cmp.Or(strings.Join(args, " "), "10")
+		if _, err := strconv.Atoi(number); err != nil {
+			return true, fmt.Errorf("the argument must be a whole number, not %q", number)
+		}
+		return runJob(number, nil)
 	case command == "echo":
 		fmt.Println(strings.Join(args, " "))
 	case command == "fail":

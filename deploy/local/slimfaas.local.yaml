@@ -82,9 +82,9 @@ functions:
       START_DELAY_MS: "3000"
 
 jobs:
-  # Prints the Fibonacci number of its argument.
+  # Prints the Fibonacci number of its argument, or of 10.
   fibonacci:
-    command: [./bin/demo-function]
+    command: [./bin/demo-function, fibonacci]
     workingDirectory: ../..
     annotations:
       SlimFaas/DefaultVisibility: "Public"
