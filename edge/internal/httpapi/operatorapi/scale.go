@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
@@ -21,7 +21,7 @@ import (
 
 // scaleRequest is the body of PUT /scale, which sets a function's replica count for a limited time.
 type scaleRequest struct {
-	Replicas   *int32 `json:"Replicas"`
+	Replicas   *int64 `json:"Replicas"`
 	ForSeconds *int64 `json:"ForSeconds"`
 	Force      bool   `json:"Force"` // stop replicas without waiting for their idle check
 	// untilCalled comes from the query.
@@ -92,7 +92,7 @@ func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi
 // marks returns the operations that store the request's options beside its override.
 func (request *scaleRequest) marks(function string, duration time.Duration) (ops []*wire.Op) {
 	if request.Force {
-		ops = append(ops, override.ForceOp(function, *request.Replicas, duration))
+		ops = append(ops, override.ForceOp(function, int32(*request.Replicas), duration))
 	}
 	if request.untilCalled {
 		ops = append(ops, override.SleepOp(function, duration))
@@ -135,22 +135,21 @@ func (request *scaleRequest) parse(
 		duration = time.Duration(*request.ForSeconds) * time.Second
 	}
 	spec := f.Spec()
-	minReplicas, maxReplicasText := spec.ReplicasMin, "any number"
+	minReplicas := spec.ReplicasMin
 	if spec.Scale != nil && spec.Scale.ReplicaMax != nil {
 		maxReplicas = *spec.Scale.ReplicaMax
 	}
-	if maxReplicas > 0 {
-		maxReplicasText = strconv.Itoa(maxReplicas)
+	if maxReplicas <= 0 {
+		maxReplicas = math.MaxInt32
 	}
 	if *request.Replicas == 0 && minReplicas > 0 {
 		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, run %s",
 			f.Name(), minReplicas, suggest.Command("restart", f.Name()))
 	}
-	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
-		(maxReplicas > 0 && requestedReplicas > maxReplicas) {
+	if *request.Replicas < int64(max(minReplicas, 0)) || *request.Replicas > int64(maxReplicas) {
 		//nolint:staticcheck // starts with a JSON field name
-		return 0, 0, fmt.Errorf("Replicas is %d, but must be from %d (ReplicasMin) to %s for %s",
-			requestedReplicas, minReplicas, maxReplicasText, f.Name())
+		return 0, 0, fmt.Errorf("Replicas is %d, but must be from %d (ReplicasMin) to %d for %s",
+			*request.Replicas, minReplicas, maxReplicas, f.Name())
 	}
-	return *request.Replicas, duration, nil
+	return int32(*request.Replicas), duration, nil
 }
