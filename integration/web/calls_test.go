@@ -140,6 +140,8 @@ func TestCallsTab(t *testing.T) {
 
 // testActionsFollowFilter begins without pending calls of billing, and with two that have succeeded.
 func testActionsFollowFilter(t *testing.T, c *cluster.Cluster, page tab, breakPayments func()) {
+	page.waitFor("earlier dead letters are deleted", jsFetch("DELETE", "/dead-letters/billing"))
+	page.waitFor("the page knows", "location.hash = '', "+jsRowContains("billing", "Ready")+" && !"+jsPageContains("dead letter"))
 	page.waitFor("the tab opens", "location.hash = '#tab=calls&fn=billing', true")
 	page.waitFor("it has the finished calls, because none is pending", jsCallColumn("phase", "Succeeded,Succeeded")+
 		" && "+jsPageContains("stay for 10m")+" && "+jsPageContains("Stream deliveries are not listed."))
@@ -179,7 +181,6 @@ func testActionsFollowFilter(t *testing.T, c *cluster.Cluster, page tab, breakPa
 }
 
 func testDeletesOnlyCountedDeadLetters(t *testing.T, c *cluster.Cluster, page tab) {
-	page.waitFor("earlier dead letters are deleted", "fetch('/dead-letters/billing', {method: 'DELETE'}).then((r) => r.ok)")
 	fail := func(count int) {
 		for range count {
 			submitCall(t, c, "billing/refund", "Accept", "*/*")
@@ -223,11 +224,12 @@ func testFindsCallInBacklog(t *testing.T, c *cluster.Cluster, page tab) {
 	first := submitCall(t, c, "mailer/first", "Slimfaas-Delay", "24h")
 	submitHay()
 	id := submitCall(t, c, "mailer/needle", "Slimfaas-Delay", "24h")
+	const jsIsFirstPage = "(document.querySelector('.pager button').ariaDisabled === 'true')"
 	// The few finished calls of billing are the oldest, so their list has to scan all the others.
 	for _, filter := range []string{"state=Finished&fn=billing", "state=Finished", "state=Pending"} {
 		page.waitFor("the tab opens", "location.hash = '#tab=calls&"+filter+"', true")
-		page.waitFor("it has the first page", "!"+jsPageContains("First page")+" && "+jsClickButton("Next page"))
-		page.waitFor("the second page is shown", jsPageContains("First page")+" && !"+jsPageContains("/first"))
+		page.waitFor("it has the first page", jsIsFirstPage+" && "+jsClickButton("Next page"))
+		page.waitFor("the second page is shown", "!"+jsIsFirstPage+" && !"+jsPageContains("/first"))
 		if isFull {
 			checkCostOfOpenTab(t, page)
 		}

@@ -98,8 +98,8 @@ func testJobsTable(t *testing.T, page tab, repaired string) {
 		page.waitFor("a run is started", jsClickLabel("Run now: report"))
 	}
 	page.waitFor("the failures are flagged",
-		`/Failing\s+failed 3 times in a row · Failed .* ago.*\s+[\d.]+m?s\s/.test(`+jsRow("report")+".innerText)")
-	page.waitFor("the headline agrees", jsPageContains("Job report is failing."))
+		`/Idle\s+failed 3 times in a row · Failed .* ago.*\s+[\d.]+m?s\s/.test(`+jsRow("report")+".innerText)")
+	page.waitFor("runs by hand are no problem, as in Overview and doctor", jsPageContains("No problems detected."))
 	page.waitFor("the job opens", jsOpenRow("report"))
 	page.waitFor("the last run's log is shown", jsLogContains("login refused"))
 	page.checkAccessibility("a failing job")

@@ -5,7 +5,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
 
@@ -40,8 +39,10 @@ func (a *App) newDashboardCollector(viewer *access.Principal) *dashboard.Collect
 		Queue:         a.queueClient,
 		Projects:      a.projects,
 		Viewer:        viewer,
-		PublicPort:    published.Parse(options.Listen.PublishedPorts)[options.Listen.publicPort()],
-		PublicTLS:     a.files.publicCert != nil,
+		Listeners: dashboard.Listeners{
+			Public:       a.publicListener(),
+			InternalPort: a.localInternalPort(),
+		},
 	}
 }
 

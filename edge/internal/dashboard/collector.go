@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/projects"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -39,10 +40,8 @@ type Collector struct {
 	// Projects says which names the suggested commands must qualify. It may be nil.
 	Projects *projects.Set
 	// Viewer decides whether the results quote what replicas have printed. If it is nil, they do not.
-	Viewer *access.Principal
-	// PublicPort and PublicTLS are copied to System.
-	PublicPort int
-	PublicTLS  bool
+	Viewer    *access.Principal
+	Listeners Listeners
 	// QueriesLoad makes a HealthChecker fetch only the load that its issues depend on, which leaves its summaries
 	// incomplete.
 	QueriesLoad bool
@@ -79,8 +78,8 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		QueueLeader:       c.queueLeader,
 		QueueNodeCount:    c.queueNodeCount,
 		QueuePollIsRecent: now.Sub(c.queuePolledAt) < maxQueueDataAge,
-		PublicPort:        c.PublicPort,
-		PublicTLS:         c.PublicTLS,
+		PublicPort:        c.Listeners.Public.Port,
+		PublicTLS:         c.Listeners.Public.TLS,
 	}
 	queueStats := c.queueStats
 	if system.QueueLeader == "" || now.Sub(c.queueStatsAt) > maxQueueDataAge {
@@ -99,6 +98,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 	c.sampleCallCounts(functions, now)
 	snapshot := Snapshot{NowUnixMs: now.UnixMilli(), System: system, Functions: make([]FunctionRow, 0, len(functions))}
 	snapshot.Hosts = map[string]string{}
+	snapshot.Addresses = map[string]statusview.Address{}
 	healthInput := c.systemHealthInput(system, queueStats, now)
 	healthInput.Functions = make([]health.Function, 0, len(functions))
 	for _, f := range functions {
@@ -106,6 +106,9 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		row.Reason = row.ReasonCode.Describe(row.Reason)
 		if host := HostOf(f); host != "" {
 			snapshot.Hosts[row.Name] = host
+		}
+		if address := c.Listeners.AddressOf(f); address != (statusview.Address{}) {
+			snapshot.Addresses[row.Name] = address
 		}
 		totalLoad := c.localLoad(f, now)
 		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
@@ -270,16 +273,6 @@ func DescribeFunction(f *replica.Function, viewer *access.Principal) FunctionRow
 	}
 	row.IsIdle = row.ReasonCode == function.CodeIdle
 	return row
-}
-
-// HostOf returns the first of a function's host names that is not a wildcard, or "" if there is none.
-func HostOf(f *replica.Function) string {
-	for _, host := range f.Spec().Hosts {
-		if !strings.HasPrefix(host, "*") {
-			return host
-		}
-	}
-	return ""
 }
 
 // predictSleepTime returns when the function will scale to zero if it gets no more calls, or the zero time if

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -11,8 +12,7 @@ import (
 func TestSnapshotHasAddressAndWarning(t *testing.T) {
 	t.Parallel()
 	collector := newCollector()
-	collector.PublicPort = 8443
-	collector.PublicTLS = true
+	collector.Listeners.Public = statusview.Address{Port: 8443, TLS: true, BehindProxy: true}
 	collector.Functions.Apply(
 		&wire.FunctionRecord{Name: "shop", Version: &wire.Version{Epoch: 1, Seq: 1}, Warnings: []string{"first", "second"}},
 		&function.Specification{Hosts: []string{"*.example.org", "shop.example.org"}})
@@ -22,6 +22,9 @@ func TestSnapshotHasAddressAndWarning(t *testing.T) {
 	}
 	if host := snapshot.Hosts["shop"]; host != "shop.example.org" {
 		t.Errorf("host = %q, want the one without a wildcard", host)
+	}
+	if got, want := snapshot.Addresses["shop"], (statusview.Address{Host: "shop.example.org", TLS: true}); got != want {
+		t.Errorf("address behind a proxy = %+v, want %+v", got, want)
 	}
 	if warning := snapshot.Functions[0].Warning; warning != "first" {
 		t.Errorf("Warning = %q, want the first", warning)

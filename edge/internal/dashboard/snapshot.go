@@ -33,9 +33,10 @@ type Snapshot struct {
 	System    System         `json:"System"`
 	Issues    []health.Issue `json:"Troubles"` // one per kind, most severe first
 	Functions []FunctionRow  `json:"Functions"`
-	// Hosts maps each function that has a host name to that name. It is not part of the rows, which are sent
-	// again with every change of load.
-	Hosts map[string]string `json:"Hosts,omitempty"`
+	// Hosts and Addresses have the host names and addresses of the functions, by name. They are not part of the rows,
+	// which are sent again with every change of load.
+	Hosts     map[string]string             `json:"Hosts,omitempty"`
+	Addresses map[string]statusview.Address `json:"Addresses,omitempty"`
 	// Notes are hints that do not count as problems.
 	Notes []health.Issue `json:"Notes,omitempty"`
 
@@ -55,7 +56,8 @@ func (s Snapshot) diff(earlier Snapshot) (delta statusview.SnapshotDelta, change
 	if !slices.Equal(s.Notes, earlier.Notes) {
 		delta.Notes = append([]health.Issue{}, s.Notes...)
 	}
-	delta.Hosts = diffHosts(s.Hosts, earlier.Hosts)
+	delta.Hosts = diffMaps(s.Hosts, earlier.Hosts)
+	delta.Addresses = diffMaps(s.Addresses, earlier.Addresses)
 	earlierRows := earlier.Functions
 	for _, row := range s.Functions {
 		for len(earlierRows) > 0 && earlierRows[0].Name < row.Name {
@@ -74,19 +76,17 @@ func (s Snapshot) diff(earlier Snapshot) (delta statusview.SnapshotDelta, change
 		delta.RemovedFunctions = append(delta.RemovedFunctions, row.Name)
 	}
 	return delta, delta.System != nil || delta.Issues != nil || len(delta.ChangedFunctions) > 0 ||
-		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0 || delta.Notes != nil
+		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0 || len(delta.Addresses) > 0 || delta.Notes != nil
 }
 
-func diffHosts(current, earlier map[string]string) map[string]string {
-	changed := map[string]string{}
-	for name, host := range current {
-		if earlier[name] != host {
-			changed[name] = host
-		}
-	}
-	for name := range earlier {
-		if current[name] == "" {
-			changed[name] = ""
+// diffMaps returns the entries that have changed, with the zero value for those that are gone.
+func diffMaps[V comparable](current, earlier map[string]V) map[string]V {
+	changed := map[string]V{}
+	for _, entries := range []map[string]V{current, earlier} {
+		for name := range entries {
+			if current[name] != earlier[name] {
+				changed[name] = current[name]
+			}
 		}
 	}
 	return changed

@@ -92,4 +92,6 @@ type SnapshotDelta struct {
 	Notes  []function.Issue `json:"Notes,omitzero"` // likewise
 	// Hosts has the host names that have changed. An empty one has been removed.
 	Hosts map[string]string `json:"Hosts,omitempty"`
+	// Addresses has the addresses that have changed, likewise.
+	Addresses map[string]Address `json:"Addresses,omitempty"`
 }

@@ -9,10 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/api/portview"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
-	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
@@ -41,26 +39,19 @@ func (h *Home) addHealthIssues(response *statusview.Overview, r *http.Request, i
 	worstIssues := health.WorstByFunction(issues)
 	response.NowUnixMs = time.Now().UnixMilli()
 	summaries := h.HealthChecker.Summaries()
+	listeners := dashboard.Listeners{
+		Public:       h.PublicListener,
+		InternalPort: h.api.InternalPort,
+	}
 	for i := range response.Functions {
 		entry := &response.Functions[i]
 		entry.IssueKind = worstIssues[entry.Name].Kind
 		entry.IssueText = worstIssues[entry.Name].Text
 		entry.FunctionSummary = summaries[entry.Name]
 		if f, ok := h.api.FindFunction(entry.Name); ok {
-			entry.Address = h.addressOf(f)
+			entry.Address = listeners.AddressOf(f)
 			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
 			entry.Unreachable = f.Record().GetUnreachable()
 		}
 	}
-}
-
-// addressOf returns where an operator can call f. That is the internal listener if the public one would refuse the
-// call, and its port is known.
-func (h *Home) addressOf(f *replica.Function) statusview.Address {
-	host := dashboard.HostOf(f)
-	isRefused := f.Spec().DefaultVisibility == function.Private || (f.HasOwnAddress() && host == "")
-	if isRefused && h.api.InternalPort != nil {
-		return statusview.Address{Port: h.api.InternalPort()}
-	}
-	return h.PublicListener.WithHost(host)
 }

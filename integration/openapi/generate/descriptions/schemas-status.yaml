@@ -569,6 +569,7 @@ schemas:
       Troubles: The current health issues, one of each kind, most severe first.
       Functions: All functions.
       Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
+      Addresses: Where an operator can call each function, by function name.
       Notes: *notes
   SnapshotChange:
     go: shared/api/statusview.SnapshotDelta
@@ -579,6 +580,7 @@ schemas:
       Functions: The functions that were added or changed.
       Gone: The names of the functions that were removed.
       Hosts: The host names that have changed, by function name. An empty one was removed.
+      Addresses: The addresses that have changed, by function name. An empty one was removed.
       Troubles: The complete list of health issues, if it has changed.
       Notes: The complete list of notes, if it has changed.
   SnapshotSystem:

@@ -6,8 +6,7 @@ export const edge = new URL("..", import.meta.url);
 export const unreachable = "The edge did not respond.";
 
 // send calls the edge's API and returns the response. On an error status it throws an Error with that status.
-export async function send(method, path, body) {
-  const headers = body ? { "Content-Type": "application/json" } : {};
+export async function send(method, path, body, headers = body ? { "Content-Type": "application/json" } : {}) {
   const response = await fetch(new URL(path, edge), { method, headers, body: body && JSON.stringify(body) })
     .catch(() => Promise.reject(new Error(unreachable)));
   if (response.ok) return response;

@@ -138,7 +138,7 @@ class Page extends Component {
       ${(find || (view && view !== "all")) && html`<${parts.BulkActions} functions=${rows} />`}
       <${Table} rows=${rows} limit=${limit} more=${() => this.setState({ limit: limit + pageSize })} sort=${sort}
         open=${open} detail=${parts.FunctionDetails} range=${range} now=${now}
-        system=${seen.system} hosts=${seen.hosts} issues=${seen.issues} />
+        system=${seen.system} addresses=${seen.addresses} issues=${seen.issues} />
       ${rows.length === 0 && all.length > 0 && html`<p class="more">No functions match the filter.</p>`}
       ${all.length > 0 && rows.length <= limit && html`
         <div class="metrics card"><${parts.Metrics} range=${range} /></div>`}
@@ -165,9 +165,9 @@ class Page extends Component {
               <${parts.Calls} functions=${seen.functions} id=${state.c} name=${state.fn} state=${state.state}
                 now=${now} />`}
             ${tab === "metrics" && html`<div class="metrics card large"><${parts.Metrics} range=${range} /></div>`}
-            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} report=${setFailingJobs} now=${now} />`}
+            ${tab === "jobs" && html`<${parts.Jobs} job=${state.job} functions=${seen.functions} now=${now} />`}
             ${tab === "data" && html`<${parts.Data} now=${now} />`}
-            ${tab === "streams" && html`<${parts.Streams} />`}
+            ${tab === "streams" && html`<${parts.Streams} functions=${seen.functions} />`}
           </div>
         </main>
         <${Footer} ...${seen.system} />
@@ -177,12 +177,7 @@ class Page extends Component {
 }
 
 // seen is the state received from the edge, with the recent history of the call rate.
-const seen = { ...emptyState(), history: [], failingJobs: [], lost: false };
-
-function setFailingJobs(jobs) {
-  seen.failingJobs = jobs;
-  setTimeout(renderPage); // it may be called during a render
-}
+const seen = { ...emptyState(), history: [], lost: false };
 
 let isPrinting = false; // a printed page lists all functions
 
@@ -266,7 +261,14 @@ function followInSharedWorker() {
   addEventListener("pageshow", (event) => event.persisted && worker.port.postMessage("hello"));
 }
 
+// ignoreRepeatedClick makes a double click count once. Its second click would repeat an action, or hit the button that
+// has replaced the first.
+function ignoreRepeatedClick(event) {
+  if (event.detail > 1 && event.target.closest("button:not(.pager *)")) event.stopPropagation();
+}
+
 document.body.replaceChildren();
+addEventListener("click", ignoreRepeatedClick, { capture: true });
 addEventListener("visibilitychange", renderPage);
 addEventListener("beforeprint", () => setPrinting(true));
 addEventListener("afterprint", () => setPrinting(false));

@@ -25,13 +25,16 @@ const shortIDPattern = /^[0-9a-f]{8}$/;
 const total = ({ functions, name }, count) =>
   (name ? [functions.get(name)] : [...functions.values()]).reduce((n, f) => n + (f?.[count] ?? 0), 0);
 
-// Calls is the tab. It shows one call, or a filtered table. Until a filter is chosen, that has the pending calls, or
-// the finished ones if none is pending. Only a call that has to wait switches back, so that the table does not flicker.
+// Calls is the tab. It shows one call, or a filtered table. Until a filter is chosen, that has the pending calls. If
+// none is pending, it has the dead letters once there have been any, and otherwise the finished calls. Only a call
+// that has to wait switches back, so that the table does not flicker.
 export class Calls extends Component {
-  state = { search: "", isIdle: false };
+  state = { search: "", isIdle: false, hasSeenDead: false };
 
-  static getDerivedStateFromProps(props, { name }) {
-    return (props.name !== name || total(props, "Queued") > 0) ? { name: props.name, isIdle: false } : null;
+  static getDerivedStateFromProps(props, { name, isIdle, hasSeenDead }) {
+    const continues = props.name === name && total(props, "Queued") === 0;
+    const hasDead = total(props, "Dead") > 0;
+    return { name: props.name, isIdle: continues && isIdle, hasSeenDead: hasDead || (continues && hasSeenDead) };
   }
 
   open(id) {
@@ -68,11 +71,12 @@ export class Calls extends Component {
     `;
   }
 
-  render({ functions, id, name = "", state, now }, { search, isIdle }) {
+  render({ functions, id, name = "", state, now }, { search, isIdle, hasSeenDead }) {
     if (shortIDPattern.test(id)) return this.renderMatches(id, now, (c) => go({ c }));
     if (id) return html`<${Call} key=${id} id=${id} now=${now} />`;
     const asked = state === "Waiting" ? "Delayed" : state; // a bookmark may have this name
-    const byDefault = isIdle ? "Finished" : "Pending";
+    const whenIdle = hasSeenDead ? "Dead" : "Finished";
+    const byDefault = isIdle ? whenIdle : "Pending";
     const chosen = Object.hasOwn(filters, asked) ? asked : byDefault;
     const names = [...new Set([...functions.keys(), name])].filter(Boolean).sort();
     const dead = total(this.props, "Dead");

@@ -149,7 +149,9 @@ export class Call extends Polled {
         </div>
         ${isGone && html`
           <p class="quiet">
-            No call has this ID. Finished calls expire, and stream messages are dropped as soon as they succeed.
+            ${lastSeen?.Stream
+              ? "This delivery has ended. Its stream keeps no record of one that was redriven, cancelled or deleted."
+              : "No call has this ID. Finished calls expire, and a stream's deliveries are dropped when they end."}
           </p>`}
         ${call && this.renderDetails(call, now)}
         ${renderConfirmation(this)}

@@ -6,6 +6,7 @@ import { ConfirmDialog } from "./confirm.js";
 import { escapeBidi, formatDuration, formatSeconds, formatTime, pluralize } from "./format.js";
 import { callLink, hashLink } from "./links.js";
 import { Notice, report } from "./notice.js";
+import { Pager } from "./pager.js";
 
 const minPollMs = 1000;
 const maxPollMs = 15000;
@@ -106,7 +107,8 @@ const maxMergedFunctions = 10;
 // CallTable lists the calls that match query, one page at a time. Give it another key when the query changes.
 // It passes each page to loaded, if that is given.
 export class CallTable extends Polled {
-  state = { rows: null, after: "", note: "" };
+  historyKey = JSON.stringify(this.props.query); // of the page's cursor, so that Back returns to that page
+  state = { rows: null, after: history.state?.[this.historyKey] ?? "", note: "" };
   pauseFactor = 50; // a list scans the queue, and should take at most 2 % of its time
   loadsOnce = Boolean(this.props.query.shortId); // a search scans every call
   isFinished = this.props.query.state === "Finished";
@@ -159,7 +161,10 @@ export class CallTable extends Polled {
   }
 
   render({ query, limit, none }, { rows, counts, after, note, error }) {
-    const turnTo = (id) => this.setState({ after: id }, () => this.poll());
+    const turnTo = (id) => {
+      history.replaceState({ [this.historyKey]: id }, "");
+      this.setState({ after: id }, () => this.poll());
+    };
     const hasMore = !counts && !query.shortId && rows?.length === limit;
     return html`
       <div class=${this.isFinished ? "call-list finished" : "call-list"}>
@@ -188,8 +193,7 @@ export class CallTable extends Polled {
           </table>`}
         ${!rows?.length && !error && html`<p class="quiet none">${rows ? none : "Loading…"}</p>`}
         <p class="actions">
-          ${after && html`<button onClick=${() => turnTo("")}>First page</button>`}
-          ${hasMore && html`<button onClick=${() => turnTo(rows.at(-1).Id)}>Next page</button>`}
+          <${Pager} after=${after} next=${hasMore && rows.at(-1).Id} turnTo=${turnTo} />
           <${Notice} text=${error?.message ?? note} />
         </p>
       </div>

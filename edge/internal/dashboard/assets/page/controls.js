@@ -19,10 +19,15 @@ const isPaused = ({ f }) => f.Paused;
 export class Controls extends Component {
   state = { note: "", isOutdated: null, actedAt: 0, isRestarting: false };
 
+  // freshExplanation returns the explanation if it was requested after the last action.
+  freshExplanation() {
+    return this.props.explanation?.requestedAt >= this.state.actedAt ? this.props.explanation : null;
+  }
+
   componentDidUpdate({ f: was }) {
     const { f } = this.props;
-    const { isOutdated, actedAt, isRestarting } = this.state;
-    const explanation = this.props.explanation?.requestedAt >= actedAt ? this.props.explanation : null;
+    const { isOutdated, isRestarting } = this.state;
+    const explanation = this.freshExplanation();
     if (isOutdated?.({ f, explanation }, was)) {
       this.setState({ note: "", isOutdated: null, isRestarting: false });
     } else if (isRestarting && explanation && !explanation.Restarting) {
@@ -61,8 +66,14 @@ export class Controls extends Component {
 
   togglePause() {
     const { Name, Paused } = this.props.f;
-    const isUndone = ({ f }, was) => f.Paused !== was.Paused && Boolean(f.Paused) === Boolean(Paused);
-    this.act(Paused ? "DELETE" : "PUT", `pause/${Name}`, null, `${Paused ? "Resumed" : "Paused"} ${Name}.`, isUndone);
+    if (Paused) this.act("DELETE", `pause/${Name}`, null, `Resumed ${Name}.`, ({ f }, was) => f.Paused && !was.Paused);
+    else this.act("PUT", `pause/${Name}`, null, "", null);
+  }
+
+  // describePause tells a pause that has stopped the last replica from one that has only begun.
+  describePause({ Name, Paused }) {
+    if (!Paused) return "";
+    return this.freshExplanation()?.Pause?.Stopped ? `Paused ${Name}.` : `Pausing ${Name}. Its replicas may still run.`;
   }
 
   submitScale() {
@@ -75,6 +86,12 @@ export class Controls extends Component {
   renderScale(f, override) {
     const pinned = override && (override.Replicas > 0 || override.ForMs > sleepSeconds * 1000);
     const submit = () => (pinned ? this.scale(override.Replicas, 1, "Automatic scaling resumed.") : this.submitScale());
+    const submitOnEnter = (event) => {
+      if (event.key !== "Enter") return;
+      event.preventDefault();
+      event.target.closest(".actions").querySelector("button").focus(); // the field is about to disappear
+      submit();
+    };
     const status = pinned && (override.Replicas === 0 && f.Wanted > 0
       ? "Awake for now, and returns to zero when its work is done."
       : `Manually scaled to ${pluralize(override.Replicas, "replica")}.`);
@@ -86,7 +103,7 @@ export class Controls extends Component {
             <span class="quiet">${formatDuration(0, override.ForMs)} left</span>`
           : html`
             <label>Temporarily scale to <input name="replicas" type="number" min="0" required
-              defaultValue=${Math.max(1, f.Wanted)} /></label>
+              defaultValue=${Math.max(1, f.Wanted)} onKeyDown=${submitOnEnter} /></label>
             <label>replicas for <select name="time">
               <option value="600">10m</option><option value="3600">1h</option><option value="28800">8h</option>
             </select></label>`}
@@ -121,7 +138,7 @@ export class Controls extends Component {
         ${!props.f.Paused && this.renderButtons(props)}
         <button onClick=${() => this.togglePause()}>${props.f.Paused ? "Resume" : "Pause"}</button>
         ${props.f.Paused && html`<span>While paused, sync calls get a 503 and async calls stay queued.</span>`}
-        <${Notice} text=${note} />
+        <${Notice} text=${note || this.describePause(props.f)} />
         ${props.address && html`<${Copy} text=${props.address} link />`}
       </p>
     `;

@@ -4,6 +4,7 @@ import { ConfirmDialog } from "./confirm.js";
 import { formatDuration, formatSize, pluralize, ticksToUnixMs } from "./format.js";
 import { go, hashParams } from "./links.js";
 import { Notice, report } from "./notice.js";
+import { Pager } from "./pager.js";
 import { Preview } from "./preview.js";
 
 const pollIntervalMs = 2000;
@@ -99,7 +100,8 @@ export class Data extends Component {
     const path = this.pathOf(id);
     const what = `${tables[this.state.table][1]} ${id}`;
     const act = async () => {
-      await report(this, send("DELETE", path).then(() => `Deleted ${what}.`));
+      const describe = (error) => (error.status === 412 ? `The ${what} was already gone.` : error.message);
+      await report(this, send("DELETE", path, null, { "If-Match": "*" }).then(() => `Deleted ${what}.`, describe));
       this.load();
     };
     this.setState({ confirmation: { text: `Delete ${what}? This cannot be undone.`, yes: "Delete", do: act } });
@@ -129,7 +131,7 @@ export class Data extends Component {
     `;
   }
 
-  renderList({ table, prefix, after, items, hasMore, error }) {
+  renderList({ table, prefix, items, error }) {
     if (!items?.length) {
       const none = `No ${tables[table][1]}s${prefix && " with this prefix"}.`;
       return html`<p class="quiet">${items ? error || none : "Loading…"}</p>`;
@@ -144,16 +146,11 @@ export class Data extends Component {
         </thead>
         ${items.map((item) => this.renderItem(item))}
       </table>
-      ${(after || hasMore) && html`
-        <p class="actions">
-          ${after && html`<button onClick=${() => this.browse({})}>First page</button>`}
-          ${hasMore && html`<button onClick=${() => this.browse({ after: items.at(-1).id })}>Next page</button>`}
-        </p>`}
     `;
   }
 
   render({ now }, state) {
-    const { table, usage, confirmation, note } = state;
+    const { table, usage, after, items, hasMore, confirmation, note } = state;
     return html`
       <div class="data card">
         <div class="heading"><h2>Data</h2><${Notice} text=${note} /></div>
@@ -170,6 +167,7 @@ export class Data extends Component {
             onChange=${(event) => this.browse({ namespace: event.target.value.trim() })} />
         </div>
         ${this.renderList(state)}
+        <${Pager} after=${after} next=${hasMore && items.at(-1).id} turnTo=${(id) => this.browse({ after: id })} />
         ${confirmation && html`
           <${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
       </div>

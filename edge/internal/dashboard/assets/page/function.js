@@ -1,7 +1,8 @@
-import { Component, html } from "./preact-htm.js";
-import { request, throttle } from "./api.js";
+import { html } from "./preact-htm.js";
+import { request } from "./api.js";
 import { AsyncCalls } from "./asynccalls.js";
 import { describeOutcome } from "./call.js";
+import { Polled } from "./calltable.js";
 import { Commands } from "./commands.js";
 import { Configuration } from "./configuration.js";
 import { Controls } from "./controls.js";
@@ -89,55 +90,34 @@ function Events({ Hears: subscriptions, Events: deliveries }) {
 }
 
 // FunctionDetails is the expanded view of one function. What explains a failure comes first.
-export class FunctionDetails extends Component {
-  state = { explanation: null, activity: null, explainError: "" };
-  refresh = throttle(() => this.load());
+export class FunctionDetails extends Polled {
+  state = { explanation: null, activity: null };
 
   componentDidMount() {
-    this.refresh();
+    super.componentDidMount();
     const { top } = this.base.getBoundingClientRect();
     if (top < 0 || top > innerHeight - minVisiblePx) this.base.closest("tbody").scrollIntoView();
   }
 
-  componentWillUnmount() {
-    this.unmounted = true;
-  }
-
-  componentDidUpdate({ f: was }) {
-    const keys = ["State", "Why", "Warning", "Running", "Wanted", "InFlight", "Queued", "Blocked", "Dead"];
-    if (keys.some((key) => this.props.f[key] !== was[key])) this.refresh();
-  }
-
-  // load fetches the scaler's explanation and the edges' recent activity.
+  // load fetches the scaler's explanation and the edges' recent activity. Neither waits for the other to be shown.
   async load() {
     const { Name } = this.props.f;
     const requestedAt = performance.now();
-    const activity = request("GET", `activity/${Name}`).then(
-      (activity) => this.setState({ activity }),
-      () => {}, // the header reports an unreachable edge
-    );
-    let mustPoll = true; // retry until a scaler responds
-    try {
-      const explanation = await request("GET", `explain/${Name}`);
-      this.setState({ explanation: { ...explanation, requestedAt }, explainError: "" });
-      // The stream does not report when these change.
-      const isRestarting = explanation.Restarting || explanation.Restart?.State === "Running";
-      mustPoll = isRestarting || explanation.Facts.Override || explanation.Schedules;
-    } catch (error) {
-      this.setState({ explainError: error.message });
-    }
-    await activity;
-    if (mustPoll && !this.unmounted) this.refresh();
+    const [explained] = await Promise.allSettled([
+      request("GET", `explain/${Name}`).then((result) => this.setState({ explanation: { ...result, requestedAt } })),
+      request("GET", `activity/${Name}`).then((activity) => this.setState({ activity })),
+    ]);
+    return { error: explained.reason }; // the header reports an unreachable edge
   }
 
-  render({ f, issue, address, system, now, range }, { explanation, activity, explainError }) {
+  render({ f, issue, address, system, now, range }, { explanation, activity, error }) {
     const noCalls = Boolean(f.TCPOnly || f.Unreachable); // it cannot be called over HTTP
     const hasAsyncCalls = !noCalls || f.Queued > 0 || f.Dead > 0; // calls may be left from before
     return html`
       <section class="card" aria-label=${f.Name}>
         <${Summary} f=${f} issue=${issue} now=${now} explanation=${explanation} />
-        ${explainError && html`<p class="quiet">${explainError}</p>`}
-        <${Controls} f=${f} address=${address} explanation=${explanation} refresh=${this.refresh} />
+        ${error && html`<p class="quiet">${error.message}</p>`}
+        <${Controls} f=${f} address=${address} explanation=${explanation} refresh=${() => this.poll()} />
         <div class="diagnosis">
           <div class="stack">
             <${Logs} name=${f.Name} asleep=${!isAwake(f)} stamp=${`${f.State} ${f.Why} ${f.Running} ${f.Dead}`}

@@ -19,22 +19,15 @@ function summarizeWarnings(all) {
   }];
 }
 
-// summarizeJobs returns an issue for each failing job that has none yet. The edge reports only failing schedules.
-const summarizeJobs = (jobs, issues) =>
-  jobs.filter(({ Name }) => !issues.some((issue) => issue.Job === Name)).map(({ Name, ConsecutiveFailures }) => ({
-    Kind: "job", Tone: "warn", Job: Name, Text: `Job ${Name} is failing.`,
-    Why: `Its last ${ConsecutiveFailures} runs have failed.`, Do: "",
-  }));
-
 // summarizeHealth returns the page's status line: the most severe health issue as worst, and the rest as others.
-export function summarizeHealth({ live, system, functions, issues, failingJobs, lost }) {
+export function summarizeHealth({ live, system, functions, issues, lost }) {
   if (!live && !system) {
     const detail = "The edge is down, or you are not an operator. Open this page through localhost or an IP address.";
     return lost ? { tone: "bad", text: disconnected, detail } : { tone: "idle", text: "Connecting…", detail: "" };
   }
   if (!live) return { tone: "bad", text: disconnected, detail: "The data below is out of date. Reconnecting…" };
   const all = [...functions.values()];
-  const [worst, ...others] = [...issues, ...summarizeJobs(failingJobs, issues), ...summarizeWarnings(all)];
+  const [worst, ...others] = [...issues, ...summarizeWarnings(all)];
   if (worst) return { tone: worst.Tone, text: worst.Text, worst, others };
   if (!system.Asked) return { tone: "idle", text: "Checking the queue…", detail: "" }; // it may report issues
   if (functions.size === 0) {
@@ -84,8 +77,7 @@ function renderAdvice({ Kind, Why, Do, Function: f, Job: job }) {
 
 // BriefHeader is the header of the other tabs. It takes one line, and leaves the rest to Overview.
 export function BriefHeader({ tone, text, worst, others }) {
-  // Only the Jobs tab knows which jobs are failing.
-  const details = hashLink(worst?.Kind === "job" ? { job: worst.Job } : { tab: "", job: "", jobs: "", c: "" });
+  const details = hashLink({ tab: "", job: "", jobs: "", c: "" });
   return html`
     <header class=${`${tone} brief`}>
       <div role="status"><h1 title=${text}><i></i>${text}</h1></div>

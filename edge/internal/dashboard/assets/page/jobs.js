@@ -1,9 +1,10 @@
 import { Component, html } from "./preact-htm.js";
 import { request } from "./api.js";
+import { Polled } from "./calltable.js";
 import { formatDuration, formatLatency, formatTime, ticksToUnixMs } from "./format.js";
 import { hashLink } from "./links.js";
 import { Logs } from "./logs.js";
-import { Notice } from "./notice.js";
+import { Notice, report } from "./notice.js";
 
 const pollIntervalMs = 2000;
 const pageSize = 10; // runs shown at first, and added by each click on "more"
@@ -32,16 +33,31 @@ const problemsOf = (job) => [
   ...(job.Problems ?? []), ...new Set(job.Schedules.map((s) => s.Problem)),
 ].filter(Boolean);
 
-// stateOf returns a job's state, and the state of a function whose colour it has.
+// stateOf returns a job's state, and the state of a function whose colour it has. Like the headline and
+// `slimfaas doctor`, it counts a job as failing only if one of its schedules is.
 function stateOf(job) {
   const isRunning = job.RunningJobs.some((run) => run.Status === "Running");
   if (job.ScheduleFailure && !isRunning) return ["Failing", "crashing"];
   if (job.RunningJobs.length > 0) return ["Running", "starting"];
-  if (job.QueueLength > 0) return ["Queued", "draining"];
-  return job.ConsecutiveFailures > 1 ? ["Failing", "crashing"] : ["Idle", "asleep"];
+  return job.QueueLength > 0 ? ["Queued", "draining"] : ["Idle", "asleep"];
 }
 
-function Row({ job, isOpen, now, start }) {
+// WaitReason says why a job's oldest queued run does not start.
+class WaitReason extends Polled {
+  pauseFactor = 50; // many jobs may have queued runs
+
+  async load() {
+    return { explanation: await request("GET", `explain/job/${this.props.name}`) };
+  }
+
+  render({ functions }, { explanation }) {
+    const reason = explanation?.Runs.find((run) => run.State === "Queued")?.Why;
+    const paused = explanation?.Awaited.filter((name) => functions.get(name)?.Paused);
+    return reason && `Next run: ${[reason, ...paused.map((name) => `${name} is paused`)].join("; ")} · `;
+  }
+}
+
+function Row({ job, isOpen, functions, now, start }) {
   const { Name, Schedules, LastRun: last } = job;
   const [state, colour] = stateOf(job);
   const next = Math.min(...Schedules.map(nextRunOf));
@@ -56,6 +72,7 @@ function Row({ job, isOpen, now, start }) {
       <td class="why">
         <span class="wrapped">
           ${problemsOf(job).map((text) => html`<b>${text}</b> · `)}
+          ${job.QueueLength > 0 && html`<${WaitReason} name=${Name} functions=${functions} />`}
           ${last ? `${last.State} ${formatDuration(endedAt, now)} ago` : "No recent run"}
           ${describeReason(last)}
         </span>
@@ -73,20 +90,20 @@ function Row({ job, isOpen, now, start }) {
 
 // JobDetails shows a job's runs and schedules, and the logs of the selected run, which is at first the newest.
 class JobDetails extends Component {
-  state = { shown: pageSize, id: "" };
+  state = { shown: pageSize };
 
   // cancel cancels a run. A second click would only hide the outcome of the first.
   async cancel(run, path) {
     if (this.cancelledID === run.Id) return;
     this.cancelledID = run.Id;
-    const describe = (error) =>
-      (error.status === 409 ? `Already finished: ${run.Name} was not cancelled.` : error.message);
-    const isDone = await this.props.act("POST", `${path}/cancel`, null, `Asked to cancel ${run.Name}.`, describe);
-    if (!isDone) this.cancelledID = "";
+    await this.props.act(request("POST", `${path}/cancel`).then(() => `Asked to cancel ${run.Name}.`, (error) => {
+      this.cancelledID = "";
+      return error.status === 409 ? `Already finished: ${run.Name} was not cancelled.` : error.message;
+    }));
   }
 
-  render({ job, runs, start }, { shown, id }) {
-    const selected = runs?.find((r) => r.Id === id) ?? runs?.[0];
+  render({ job, runs, selectedID, select, start }, { shown }) {
+    const selected = runs?.find((r) => r.Id === selectedID) ?? runs?.[0];
     const pathOf = (r) => `job/${job.Name}/${r.Id}`;
     const startWithArguments = () => start(splitArguments(this.base.querySelector("input").value));
     return html`
@@ -110,19 +127,20 @@ class JobDetails extends Component {
                 <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
                   <time>${formatTime(ticksToUnixMs(Math.max(r.StartTimestamp, r.InQueueTimestamp)))}</time>
                   <span>
-                    ${r.Status}
+                    <code>${r.Name}</code> ${r.Status}
                     ${r.EndTimestamp && r.StartTimestamp > 0 &&
                       ` after ${formatRunTime((r.EndTimestamp - r.StartTimestamp) / 1e4)}`}
                     ${describeReason(r)}
                   </span>
                   ${isUnfinished(r) && html`
                     <button onClick=${() => this.cancel(r, pathOf(r))}>Cancel run</button>`}
-                  <button aria-pressed=${String(r === selected)}
-                    onClick=${() => this.setState({ id: r.Id })}>Logs</button>
+                  <button aria-pressed=${String(r === selected)} onClick=${() => select(r.Id)}>Logs</button>
                 </li>`)}
             </ul>
             ${runs?.length > shown && html`
-              <p><button onClick=${() => this.setState({ shown: shown + pageSize })}>Show more</button></p>`}
+              <p class="pager">
+                <button onClick=${() => this.setState({ shown: shown + pageSize })}>Show more</button>
+              </p>`}
             ${job.Schedules.length > 0 && html`<h2>Schedules</h2>`}
             ${job.Schedules.map((s) => html`
               <p>
@@ -136,9 +154,9 @@ class JobDetails extends Component {
   }
 }
 
-// Jobs lists the jobs. The one named by the job prop is expanded. It passes the failing ones to report.
+// Jobs lists the jobs. The one named by the job prop is expanded.
 export class Jobs extends Component {
-  state = { jobs: [], runs: {}, note: "Loading…", done: "" };
+  state = { jobs: [], runs: {}, selectedID: "", listNote: "Loading…", note: "" };
 
   componentDidMount() {
     this.timer = setInterval(() => !document.hidden && this.load(), pollIntervalMs);
@@ -146,12 +164,11 @@ export class Jobs extends Component {
   }
 
   componentDidUpdate({ job }) {
-    if (job !== this.props.job) this.load();
+    if (job !== this.props.job) this.setState({ selectedID: "" }, () => this.load());
   }
 
   componentWillUnmount() {
     clearInterval(this.timer);
-    this.props.report([]);
   }
 
   async load() {
@@ -160,34 +177,37 @@ export class Jobs extends Component {
       const jobs = await request("GET", "jobs/status");
       const list = jobs.some((j) => j.Name === job) ? orderRuns(await request("GET", `job/${job}`)) : null;
       if (job !== this.props.job || !this.base) return;
-      this.props.report(jobs.filter((j) => j.ConsecutiveFailures > 1));
-      this.setState({ jobs, runs: { job, list }, note: jobs.length ? "" : "No jobs are defined." });
+      this.setState({ jobs, runs: { job, list }, listNote: jobs.length ? "" : "No jobs are defined." });
     } catch (error) {
-      this.setState({ note: error.message });
+      this.setState({ listNote: error.message });
     }
   }
 
-  // act sends a request, shows its outcome, and reports whether it has succeeded.
-  act = async (method, path, body, done, describeError = (error) => error.message) => {
-    this.setState({ done: "…" });
-    const error = await request(method, path, body).then(() => null, (error) => error);
-    this.setState({ done: error ? describeError(error) : done });
+  // act shows the outcome of an action, a promise of its text, and reloads the list.
+  act = async (outcome) => {
+    await report(this, outcome);
     this.load();
-    return !error;
   };
 
-  render({ job: open, now }, { jobs, runs, note, done }) {
+  // start queues a run, and selects it if its job is expanded.
+  async start(name, Args) {
+    const { Id } = await request("POST", `job/${name}`, Args.length ? { Args } : {});
+    if (name === this.props.job) this.setState({ selectedID: Id });
+    return `Queued a run of ${name}.`;
+  }
+
+  render({ job: open, functions, now }, { jobs, runs, selectedID, listNote, note }) {
     const titles = ["Job", "State", "Last run", "Duration", "Schedule", "Next run", "Action"];
     const renderJob = (job) => {
-      const start = (Args) =>
-        this.act("POST", `job/${job.Name}`, Args.length ? { Args } : {}, `Queued a run of ${job.Name}.`);
+      const start = (args) => this.act(this.start(job.Name, args));
       return html`
         <tbody key=${job.Name}>
-          <${Row} job=${job} isOpen=${job.Name === open} now=${now} start=${start} />
+          <${Row} job=${job} isOpen=${job.Name === open} functions=${functions} now=${now} start=${start} />
           ${job.Name === open && html`
             <tr class="detail">
               <td colspan=${titles.length}>
-                <${JobDetails} job=${job} runs=${runs.job === open ? runs.list : null} start=${start} act=${this.act} />
+                <${JobDetails} job=${job} runs=${runs.job === open ? runs.list : null} start=${start} act=${this.act}
+                  selectedID=${selectedID} select=${(id) => this.setState({ selectedID: id })} />
               </td>
             </tr>`}
         </tbody>
@@ -195,7 +215,7 @@ export class Jobs extends Component {
     };
     return html`
       <div class="jobs">
-        <${Notice} text=${note || done} />
+        <${Notice} text=${listNote || note} />
         ${jobs.length > 0 && html`
           <table class="functions">
             <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>

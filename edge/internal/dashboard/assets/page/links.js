@@ -26,12 +26,11 @@ export function go(change) {
   dispatchEvent(new Event("hashchange"));
 }
 
-// addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
-// own port must not be used, because a function's scripts would have operator permissions there.
-export function addressOf(name, host, { Port, TLS }) {
+// functionURL turns the address that the edge has chosen for a function into a URL, or "" if this browser has none.
+export function functionURL(name, { Host, Port, TLS } = {}) {
   const scheme = TLS ? "https" : "http";
   const isLocal = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
-  const hostIsReachable = host?.endsWith(".localhost") ? isLocal && Port : host;
-  if (hostIsReachable) return `${scheme}://${host}${Port ? `:${Port}` : ""}/`;
+  const hostIsReachable = Host?.endsWith(".localhost") ? isLocal && Port : Host;
+  if (hostIsReachable) return `${scheme}://${Host}${Port ? `:${Port}` : ""}/`;
   return Port ? `${scheme}://${location.hostname}:${Port}/function/${name}/` : "";
 }

@@ -23,6 +23,29 @@ function describeEmptyLog({ name, asleep, run, filter }) {
   return run ? "No logs." : `No logs. ${name} has no running replicas.`;
 }
 
+// LogBox keeps its last line in view, unless the user has scrolled up.
+class LogBox extends Component {
+  isAtEnd = true;
+
+  componentDidMount() {
+    this.componentDidUpdate();
+  }
+
+  componentDidUpdate() {
+    if (this.isAtEnd) this.base.scrollTop = this.base.scrollHeight;
+  }
+
+  render({ name, lines, placeholder }) {
+    const isEmpty = !lines?.length;
+    return html`
+      <pre class=${isEmpty ? "log quiet" : "log"} tabindex="0" role="log" aria-live="off"
+        aria-label=${`Logs of ${name}`} onScroll=${() => (this.isAtEnd = isScrolledToEnd(this.base))}>
+        ${isEmpty ? placeholder : lines}
+      </pre>
+    `;
+  }
+}
+
 // Stream shows the output of all replicas of a function, over one connection.
 class Stream extends Component {
   state = { note: "" };
@@ -51,17 +74,8 @@ class Stream extends Component {
     this.tabChannel.close();
   }
 
-  shouldComponentUpdate({ asleep, filter }, state) {
-    return filter !== this.props.filter || asleep !== this.props.asleep || state !== this.state;
-  }
-
-  // Keep the last line in view, unless the user has scrolled up.
-  getSnapshotBeforeUpdate() {
-    return isScrolledToEnd(this.base.firstChild);
-  }
-
-  componentDidUpdate(_props, _state, atEnd) {
-    if (atEnd) this.base.firstChild.scrollTop = this.base.firstChild.scrollHeight;
+  shouldComponentUpdate(props, state) {
+    return state !== this.state || ["filter", "stamp", "hasCrashed"].some((key) => props[key] !== this.props[key]);
   }
 
   async follow() {
@@ -102,13 +116,14 @@ class Stream extends Component {
     return { text, node };
   }
 
-  render({ name, filter }, { note }) {
+  // The stream has nothing of replicas that stopped before it began.
+  render({ name, filter, asleep }, { note }) {
     const shown = this.lines.filter(({ text }) => matches(text, filter)).map(({ node }) => node);
     return html`
       <div>
-        <pre class="log" tabindex="0" role="log" aria-live="off" aria-label=${`Logs of ${name}`}>
-          ${shown.length ? shown : describeEmptyLog(this.props)}
-        </pre>
+        ${asleep && this.lines.length === 0
+          ? html`<${Recent} ...${this.props} />`
+          : html`<${LogBox} name=${name} lines=${shown} placeholder=${describeEmptyLog(this.props)} />`}
         ${note && html`<p class="quiet">${note}</p>`}
       </div>
     `;
@@ -131,12 +146,7 @@ class Recent extends Component {
     removeEventListener("reconnect", this.refresh);
   }
 
-  getSnapshotBeforeUpdate() {
-    return isScrolledToEnd(this.base);
-  }
-
-  componentDidUpdate({ stamp }, _state, wasAtEnd) {
-    if (wasAtEnd) this.base.scrollTop = this.base.scrollHeight;
+  componentDidUpdate({ stamp }) {
     if (stamp !== this.props.stamp) this.refresh();
   }
 
@@ -155,11 +165,7 @@ class Recent extends Component {
   render({ name, filter }, { lines, note }) {
     const text = lines?.filter((line) => matches(line, filter)).map(truncate).join("\n");
     const placeholder = lines ? note || describeEmptyLog(this.props) : "Loading…";
-    return html`
-      <pre class=${text ? "log" : "log quiet"} tabindex="0" role="log" aria-live="off" aria-label=${`Logs of ${name}`}>
-        ${text || placeholder}
-      </pre>
-    `;
+    return html`<${LogBox} name=${name} lines=${text} placeholder=${placeholder} />`;
   }
 }
 

@@ -43,7 +43,7 @@ export function alertsOf(f) {
 export function describeReason(f) {
   if (f.Connections > 0 && f.State === "Ready") return pluralize(f.Connections, "open TCP connection");
   if (f.Streams > 0 && f.State === "Ready") return `kept awake by ${pluralize(f.Streams, "open stream")}`;
+  if (isCrashing(f)) return [f.State === "Starting" && "trying again", !f.Idle && f.Why].filter(Boolean).join(", ");
   if (f.Idle) return f.SleepsAt ? "" : f.Calls ? "serving requests" : "recently active";
-  if (f.State === "Starting" && isCrashing(f)) return ["trying again", f.Why].filter(Boolean).join(", ");
   return f.Why;
 }

@@ -7,22 +7,22 @@ const reconnectDelayMs = 700;
 // emptyState returns the state that the page renders. The shared worker and each tab build it from messages. ahead
 // is how far the edge's clock is ahead of the browser's, in milliseconds.
 export function emptyState() {
-  return { live: false, system: null, functions: new Map(), hosts: new Map(), issues: [], notes: [], ahead: 0 };
+  return { live: false, system: null, functions: new Map(), addresses: new Map(), issues: [], notes: [], ahead: 0 };
 }
 
 // merge applies a message to a state.
 export function merge(state, message) {
   if (message.live !== undefined) state.live = message.live;
-  if (message.whole) Object.assign(state, { functions: new Map(), hosts: new Map() });
+  if (message.whole) Object.assign(state, { functions: new Map(), addresses: new Map() });
   if (message.whole || message.Troubles) state.issues = message.Troubles ?? [];
   if (message.whole || message.Notes) state.notes = message.Notes ?? [];
   if (message.System) state.system = message.System;
   if (message.Now) state.ahead = message.Now - Date.now();
   for (const f of message.Functions ?? []) state.functions.set(f.Name, f);
   for (const name of message.Gone ?? []) state.functions.delete(name);
-  for (const [name, host] of Object.entries(message.Hosts ?? {})) {
-    if (host) state.hosts.set(name, host);
-    else state.hosts.delete(name);
+  for (const [name, address] of Object.entries(message.Addresses ?? {})) {
+    if (address.Host || address.Port) state.addresses.set(name, address);
+    else state.addresses.delete(name);
   }
 }
 
@@ -30,8 +30,8 @@ export function merge(state, message) {
 export function fullSnapshot(state) {
   return {
     whole: true, live: state.live, System: state.system, Functions: [...state.functions.values()],
-    Hosts: Object.fromEntries(state.hosts), Troubles: state.issues, Now: state.system && Date.now() + state.ahead,
-    Notes: state.notes,
+    Addresses: Object.fromEntries(state.addresses), Troubles: state.issues, Notes: state.notes,
+    Now: state.system && Date.now() + state.ahead,
   };
 }
 

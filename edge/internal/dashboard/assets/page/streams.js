@@ -2,6 +2,7 @@ import { Component, html } from "./preact-htm.js";
 import { request } from "./api.js";
 import { escapeBidi, formatDecimal, formatSeconds, formatSize, formatTime, pluralize } from "./format.js";
 import { hashLink } from "./links.js";
+import { Pager } from "./pager.js";
 
 const pollIntervalMs = 2000;
 const pageSize = 25;
@@ -17,7 +18,7 @@ const columns = [
 const functionLink = (name) =>
   html`<a href=${hashLink({ tab: "", f: name, c: "", find: "", view: "" })}>${name}</a>`;
 
-function Subscribers({ subscriptions }) {
+function Subscribers({ subscriptions, functions }) {
   return html`
     <table class="items subscribers">
       <thead>
@@ -29,7 +30,7 @@ function Subscribers({ subscriptions }) {
       <tbody>
         ${subscriptions.map((s) => html`
           <tr key=${s.Function}>
-            <th scope="row">${functionLink(s.Function)}</th>
+            <th scope="row">${functionLink(s.Function)}${functions.get(s.Function)?.Paused && " (paused)"}</th>
             ${columns.map(([title, field, , isProblem]) => html`
               <td class=${isProblem && s[field] > 0 ? "figure bad" : "figure"} data-label=${title.toLowerCase()}>
                 <span>${formatDecimal(s[field])}</span>
@@ -83,7 +84,7 @@ class Messages extends Component {
 
 const defaultMaxLength = 2 ** 31 - 1; // the capacity in bytes is reached first
 
-function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...stream }) {
+function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], functions, ...stream }) {
   const maxLength = stream.MaxLength === 1 ? "1 message" : `${formatDecimal(stream.MaxLength)} messages`;
   const kept = stream.MaxLength < defaultMaxLength ? `up to ${maxLength}` : "messages";
   const retention = ` Keeps ${kept} for ${formatSeconds(stream.MaxAgeSeconds)}.`;
@@ -95,7 +96,7 @@ function Stream({ Name, Visibility, Namespace, Functions = [], Refused = [], ...
         ${pluralize(stream.RetainedMessageCount, "message")} (${formatSize(stream.RetainedBytes)}).
         ${retention}${Functions.length === 0 && " No subscribers."}
       </p>
-      ${Functions.length > 0 && html`<${Subscribers} subscriptions=${Functions} />`}
+      ${Functions.length > 0 && html`<${Subscribers} subscriptions=${Functions} functions=${functions} />`}
       ${Refused.map((refusal) => html`
         <p class="bad">${functionLink(refusal.Function)} <span>is not subscribed: ${refusal.Reason}</span></p>`)}
       ${stream.Unread && html`
@@ -136,19 +137,15 @@ export class Streams extends Component {
     this.setState({ after }, () => this.load());
   }
 
-  render(_, { after, page, error }) {
+  render({ functions }, { after, page, error }) {
     return html`
       <div class="streams card">
         <div class="heading"><h2>Streams</h2></div>
         ${!page && html`<p class="quiet">${error || "Loading…"}</p>`}
         ${page?.Items.length === 0 && html`
           <p class="quiet">No streams. A function subscribes to one with <code>SlimFaas/SubscribeStream</code>.</p>`}
-        ${page?.Items.map((stream) => html`<${Stream} key=${stream.Name} ...${stream} />`)}
-        ${(after || page?.NextCursor) && html`
-          <p class="actions">
-            ${after && html`<button onClick=${() => this.browse("")}>First page</button>`}
-            ${page?.NextCursor && html`<button onClick=${() => this.browse(page.NextCursor)}>Next page</button>`}
-          </p>`}
+        ${page?.Items.map((stream) => html`<${Stream} key=${stream.Name} ...${stream} functions=${functions} />`)}
+        <${Pager} after=${after} next=${page?.NextCursor} turnTo=${(cursor) => this.browse(cursor)} />
       </div>
     `;
   }

@@ -2,7 +2,7 @@
 
 import { Component, html } from "./preact-htm.js";
 import { formatCount, formatDuration } from "./format.js";
-import { addressOf, go, hashLink } from "./links.js";
+import { functionURL, go, hashLink } from "./links.js";
 import {
   alertsOf, describeNext, describeReason, isAwake, issueOf, needsAttention, phaseOf, rank, stateOf,
 } from "./status.js";
@@ -11,7 +11,7 @@ const views = {
   all: ["All", () => true],
   attention: ["Needs attention", needsAttention],
   awake: ["Awake", isAwake],
-  asleep: ["Asleep", (f) => f.State === "Asleep"],
+  asleep: ["Asleep", (f) => stateOf(f) === "Asleep"],
 };
 
 // The numeric columns: title, tooltip and value.
@@ -75,7 +75,7 @@ class Row extends Component {
           <a href=${hashLink({ f: detail ? "" : f.Name, c: "" })} data-name=${f.Name}
             aria-expanded=${String(Boolean(detail))}>${f.Name}</a>
         </th>
-        <td class="state"><i></i>${stateOf(f)}</td>
+        <td class="state" data-replicas=${replicas || null}><i></i>${stateOf(f)}</td>
         <td class="why" title=${[...alerts, reason].join("\n")}>
           <span class=${needsAttention(f) ? "wrapped" : null}>
             ${statements.map((statement, i) => [i > 0 && " · ", statement])}
@@ -179,7 +179,7 @@ export function Filters({ all, view, find }) {
 }
 
 // Table lists the first limit rows. The function named open is expanded with the component detail.
-export function Table({ rows, limit, more, sort, open, detail, range, now, system, hosts, issues }) {
+export function Table({ rows, limit, more, sort, open, detail, range, now, system, addresses, issues }) {
   const eager = limit === Infinity || Math.min(limit, rows.length) <= maxEagerRows;
   const title = (name, text, about) => {
     const order = sort !== name ? "none" : name === "name" ? "ascending" : "descending";
@@ -192,7 +192,7 @@ export function Table({ rows, limit, more, sort, open, detail, range, now, syste
   const row = (f) => html`
     <${Row} key=${f.Name} f=${f} next=${describeNext(f, now)}
       oldest=${f.WaitsSince ? formatDuration(f.WaitsSince, now) : ""}
-      address=${f.TCPOnly || f.Unreachable ? "" : addressOf(f.Name, hosts.get(f.Name), system)}
+      address=${f.TCPOnly || f.Unreachable ? "" : functionURL(f.Name, addresses.get(f.Name))}
       issue=${issueOf(f, issues)} now=${now} range=${range} system=${system}
       detail=${open === f.Name ? detail : null} />
   `;

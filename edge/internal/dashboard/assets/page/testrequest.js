@@ -38,9 +38,14 @@ export class TestRequest extends Component {
     this.aborter = new AbortController();
     const { signal } = this.aborter;
     const show = (state) => signal.aborted || this.setState(state);
-    show({ status: "", body: "", end: "Waiting for the response…", isOpen: true });
     const field = (name) => this.base.querySelector(`[name=${name}]`).value;
-    const address = new URL(`${route}/${this.props.name}/${field("path").replace(/^\//, "")}`, edge);
+    const root = new URL(`${route}/${this.props.name}/`, edge);
+    const address = new URL(root + field("path").replace(/^\//, ""));
+    if (!address.pathname.startsWith(root.pathname)) { // it would reach another route, with an operator's permissions
+      show({ status: "", body: "", end: `Not sent: ".." leads out of ${this.props.name}.`, isOpen: false });
+      return;
+    }
+    show({ status: "", body: "", end: "Waiting for the response…", isOpen: true });
     const startedAt = performance.now();
     try {
       const response = await fetch(address, { method: field("method"), redirect: "manual", signal });
