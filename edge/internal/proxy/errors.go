@@ -21,6 +21,10 @@ import (
 // response.
 const maxReasonBytes = 300
 
+// mayHaveRun tells a caller what can have become of a request that was sent and got no response.
+const mayHaveRun = "The function may have run. An idempotent request without a body, such as a GET, is retried and " +
+	"may have run more than once. No other request is retried."
+
 // callerDisconnected reports whether the HTTP client has disconnected. A canceled request context does not
 // prove that: net/http also cancels it when the read deadline of a slow body expires, before the goroutine
 // that reads the body has recorded the cause. This method therefore waits for that goroutine first.
@@ -85,8 +89,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		Type:   "urn:slimfaas:bad-gateway",
 		Title:  "Function closed the connection",
 		Status: http.StatusBadGateway,
-		Detail: "The connection to the replica closed before the response headers arrived. The function may have run, so " +
-			"the request was not retried.",
+		Detail: "The connection to the replica closed before the response headers arrived. " + mayHaveRun,
 	}
 	switch {
 	case errors.As(err, &tooLargeErr):
@@ -156,7 +159,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	default:
 		replicaFailed = true
 		if notice := x.lease.StopNotice(x.inbound.Context()); notice != "" {
-			p.Detail = notice + ". The function may have run, so the request was not retried."
+			p.Detail = notice + ". " + mayHaveRun
 		} else {
 			p.Advice = strings.TrimSpace("Check the function's logs. " + x.h2cAdvice())
 		}

@@ -50,6 +50,22 @@ func TestIdempotentRequestIsRetriedWhenReusedConnectionCloses(t *testing.T) {
 	}
 }
 
+func TestBadGatewayAdmitsRetry(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	p := startProxy(t, startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
+		requests.Add(1)
+	}))
+	resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
+	if got := requests.Load(); got != 2 {
+		t.Errorf("the function got %d requests, want 2", got)
+	}
+	if want := "may have run more than once"; resp.StatusCode != 502 || !strings.Contains(body, want) {
+		t.Errorf("response = %d %s, want 502 with %q", resp.StatusCode, body, want)
+	}
+}
+
 // A request that cannot be retried fails once. Later ones get new connections.
 func TestNonIdempotentRequestsAvoidReuseAfterFailure(t *testing.T) {
 	t.Parallel()
