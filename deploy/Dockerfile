@@ -55,7 +55,7 @@ COPY LICENSE* bin/queu[e] /
 FROM scaler-settings AS scaler-prebuilt
 COPY LICENSE* bin/scale[r] /
 
-# /bin/wget comes as a link to /allinone, for health checks in people's compose files call it.
+# /bin/wget is a link to /allinone, because health checks in Compose files call it. /bin/slimfaas is a link to /edge.
 FROM slimfaas-settings AS slimfaas-prebuilt
 COPY deploy/images/empty bin/link[s] /bin/
 COPY LICENSE* bin/allinon[e] bin/edg[e] bin/queu[e] bin/scale[r] /
@@ -71,7 +71,8 @@ COPY . .
 ARG VERSION=dev
 # A cached golang image may be older than go.work requires; Go then downloads the right toolchain.
 ENV CGO_ENABLED=0 GOFLAGS=-trimpath GOTOOLCHAIN=auto
-RUN mkdir -p /out/bin && ln -s /allinone /out/bin/wget && go build -ldflags "-s -w -X github.com/slimfaas/slimfaas/shared/telemetry.Version=$VERSION" -o /out/ \
+RUN mkdir -p /out/bin && ln -s /allinone /out/bin/wget && ln -s /edge /out/bin/slimfaas && \
+    go build -ldflags "-s -w -X github.com/slimfaas/slimfaas/shared/telemetry.Version=$VERSION" -o /out/ \
     ./edge ./queue ./scaler ./deploy/allinone ./deploy/demo-function
 
 FROM edge-settings AS edge

@@ -43,7 +43,8 @@ images: image-programs ## build the container images with docker: SLIMFAAS_REGIS
 image-programs:
 	@$(MAKE) --no-print-directory build PLATFORM=$(image_platform)
 images-of-bin: # build the images from the programs already in bin/
-	@mkdir -p $(image_dir)/bin/links && ln -sfn /allinone $(image_dir)/bin/links/wget
+	@mkdir -p $(image_dir)/bin/links && ln -sfn /allinone $(image_dir)/bin/links/wget && \
+	  ln -sfn /edge $(image_dir)/bin/links/slimfaas
 	@$(foreach p,$(or $(ONLY),edge queue scaler slimfaas demo-function),echo "image $(call image,$(p))" && \
 	  tar -c --exclude=.keep LICENSE deploy/Dockerfile deploy/images -C $(image_dir) $(call image_files,$(p)) | \
 	  $(docker_build) -f deploy/Dockerfile --target $(p)-prebuilt -t $(call image,$(p)) - >/dev/null &&) true

@@ -43,8 +43,8 @@ Functions are served on port 30021, and the dashboard is at http://127.0.0.1:300
 Any container with the label SlimFaas/Function=true that shares a network with this one is a function.
 To inspect a running installation:
 
-  docker exec NAME /edge ls                  list the functions
-  docker exec NAME /edge explain FUNCTION    explain its state and replica count
+  docker exec NAME slimfaas ls                  list the functions
+  docker exec NAME slimfaas explain FUNCTION    explain its state and replica count
 
 Settings are environment variables, including those of the edge, queue and scaler; see docs/configuration.md.
 `

@@ -79,7 +79,8 @@ func (r *release) prepareBuildContext(dir string) error {
 	err := errors.Join(os.MkdirAll(linksDir, 0o755), os.MkdirAll(filepath.Join(dir, "deploy/images/empty"), 0o755))
 	if err == nil {
 		// Health checks in users' Compose files call wget, so the all-in-one executable stands in for it.
-		err = os.Symlink("/allinone", filepath.Join(linksDir, "wget"))
+		err = errors.Join(os.Symlink("/allinone", filepath.Join(linksDir, "wget")),
+			os.Symlink("/edge", filepath.Join(linksDir, "slimfaas")))
 	}
 	// The empty prefix puts the licence files directly in dir.
 	for _, file := range r.licenceEntries("") {

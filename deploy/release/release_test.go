@@ -153,7 +153,8 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 	if want := []string{
 		"-rw-r--r-- LICENSE", "-rw-r--r-- LICENSES-OF-LIBRARIES.txt",
 		"-rwxr-xr-x allinone", "-rwxr-xr-x edge", "-rwxr-xr-x queue", "-rwxr-xr-x scaler",
-		"Lrwxrwxrwx bin/wget /allinone", "drwxr-xr-x bin", "drwxr-xr-x data", "drwxr-xr-x tmp",
+		"Lrwxrwxrwx bin/slimfaas /edge", "Lrwxrwxrwx bin/wget /allinone",
+		"drwxr-xr-x bin", "drwxr-xr-x data", "drwxr-xr-x tmp",
 	}; !slices.Equal(fileListing, want) {
 		t.Errorf("the image has\n%s\nwant\n%s", strings.Join(fileListing, "\n"), strings.Join(want, "\n"))
 	}

@@ -6,19 +6,42 @@ import (
 	"net"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/program/settings"
+	"github.com/slimfaas/slimfaas/shared/telemetry"
 )
+
+// cliName is the name of the link to this program in the single container.
+const cliName = "slimfaas"
+
+// runAsCLI runs a command line of that link, and returns the exit status. It has only the client commands, so that it
+// cannot start a second edge.
+func runAsCLI(ctx context.Context, args []string, terminal program.Terminal) int {
+	root := newClient(cliName, terminal.Environ)
+	root.Long = "Query and control the SlimFaas in this container.\n\n" +
+		"The commands that read your files, such as up and validate, need the slimfaas program on your own machine."
+	root.AddCommand(&cobra.Command{
+		Use:   "version",
+		Short: "Print the version",
+		Run:   func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), telemetry.VersionLine(cliName)) },
+	})
+	cli.OrganizeHelp(root)
+	return cli.Main(ctx, root, args, terminal)
+}
+
+// newClient returns the client commands under a program's name.
+func newClient(name string, environ []string) *cobra.Command {
+	return cli.New(name, "", func(context.Context) (*cli.Edge, error) { return newDefaultEdgeClient(environ) })
+}
 
 // clientCommands returns the subcommands that send requests to a running edge. The edge binary repeats these
 // commands of the slimfaas CLI, because its container image does not include that CLI.
 func clientCommands() map[string]func(context.Context, []string, program.Terminal) error {
 	runClient := func(ctx context.Context, args []string, terminal program.Terminal) error {
-		root := cli.New("edge", "", func(context.Context) (*cli.Edge, error) {
-			return newDefaultEdgeClient(terminal.Environ)
-		})
-		return cli.Run(ctx, root, args, terminal)
+		return cli.Run(ctx, newClient("edge", terminal.Environ), args, terminal)
 	}
 	commands := map[string]func(context.Context, []string, program.Terminal) error{
 		"pre-uninstall": preUninstall,

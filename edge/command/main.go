@@ -6,6 +6,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
 	"github.com/slimfaas/slimfaas/shared/program"
@@ -44,7 +48,16 @@ func edgeProgram() *program.Program[config] {
 }
 
 // Main runs the command line of this process. It does not return.
-func Main() { edgeProgram().Main() }
+func Main() {
+	if filepath.Base(os.Args[0]) == cliName {
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		terminal := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
+		status := runAsCLI(ctx, os.Args[1:], terminal)
+		stop()
+		os.Exit(status)
+	}
+	edgeProgram().Main()
+}
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 	options, err := cfg.appOptions()

@@ -66,6 +66,26 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+func TestLinkNamedSlimFaasHasOnlyClientCommands(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		args, want string
+		wantStatus int
+	}{
+		{"", "such as up and validate", 0},
+		{"call --help", "slimfaas call api /hello/world", 0},
+		{"version", "slimfaas ", 0},
+		{"validate", "unknown command", 2},
+		{"pre-uninstall", "unknown command", 2},
+	} {
+		var out bytes.Buffer
+		status := runAsCLI(t.Context(), strings.Fields(c.args), program.Terminal{Out: &out, Err: &out})
+		if status != c.wantStatus || !strings.Contains(out.String(), c.want) {
+			t.Errorf("slimfaas %s = %d %q, want %d with %q", c.args, status, &out, c.wantStatus, c.want)
+		}
+	}
+}
+
 func TestClientUsesURLAndKeyFromEnvironment(t *testing.T) {
 	t.Parallel()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
