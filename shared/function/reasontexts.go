@@ -9,3 +9,7 @@ const (
 	// ReasonPrivatePath says why a subscriber did not get an event.
 	ReasonPrivatePath = "skipped: the publisher is external, and SlimFaas/PathsStartWithVisibility makes the path private"
 )
+
+// HowToStartStopped names the commands that end a manual stop. `slimfaas wake` is not among them, because it fails
+// after `docker compose stop`, which has stopped the dependencies too.
+const HowToStartStopped = "`docker compose start` in its project's directory, or `docker start`"

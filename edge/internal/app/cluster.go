@@ -38,5 +38,8 @@ func (a *App) accessSettings() *wire.AccessSettings {
 		PublicData:        a.dataIsPublic,
 		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
 		HasTrustedProxies: len(options.AccessRules.TrustedProxies)+len(options.ProxyNames) > 0,
+
+		ServesOnlyFunctionHosts: options.Access.RejectUnknownHosts && len(options.Access.OwnHosts) == 0 &&
+			!options.Access.StrictOrigins,
 	}
 }

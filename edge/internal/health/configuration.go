@@ -95,7 +95,11 @@ func checkSecurity(in *Installation, _ time.Time) Check {
 		if access.GetOpenWorkers() {
 			findings.add(OpenWorkers, edge.Name)
 		}
-		if !access.GetHasApiKeys() {
+		switch {
+		case access.GetHasApiKeys():
+		case access.GetHasTrustedProxies() && access.GetServesOnlyFunctionHosts():
+			check.Summary = "no API keys, which is safe if external callers reach only the functions' host names"
+		default:
 			findings.add(NoAPIKeys, edge.Name)
 		}
 		// An edge without a proxy needs no trusted one, and any caller can send a forwarding header to an edge

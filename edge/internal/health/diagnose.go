@@ -30,7 +30,6 @@ const (
 	UnresolvedProxy      Kind = "unresolved-proxy"
 	ForwardedCallRefused Kind = "forwarded-call-refused"
 	AmbiguousDNSName     Kind = "ambiguous-dns-name"
-	SharedDNSName        Kind = "shared-dns-name"
 	KeepsWaking          Kind = "wake-loop"
 	NonVoter             Kind = "non-voter"
 	StateMismatch        Kind = "state-mismatch"

@@ -111,6 +111,12 @@ func TestDiagnose(t *testing.T) {
 			HasTrustedProxies: true,
 			UntrustedProxy:    "10.0.0.9",
 		}), "no-api-keys", "", ""},
+		"only functions' hosts behind a proxy": {withAccess(&wire.AccessSettings{
+			HasTrustedProxies:       true,
+			ServesOnlyFunctionHosts: true,
+		}), "", "", "no API keys, which is safe if"},
+		"only functions' hosts without a proxy": {withAccess(&wire.AccessSettings{ServesOnlyFunctionHosts: true}),
+			"no-api-keys", "", ""},
 		"invalid line in a key file": {withAccess(&wire.AccessSettings{
 			HasApiKeys:      true,
 			KeyFileProblems: []string{"/keys: line 2: expected a name and a key"},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -280,7 +281,7 @@ func checkLongWaitForStart(f *Function, now time.Time) (Issue, bool) {
 		Text:     "Calls to " + f.Name + " are stuck.",
 		Reason: fmt.Sprintf("They have waited more than %s, because %s was stopped manually.",
 			formatDuration(stopStallThreshold), f.StoppedBy),
-		Remedy: fmt.Sprintf("Start it with `docker start` or %s.", f.suggest.Command("wake", f.StoppedBy)),
+		Remedy: "Start it with " + function.HowToStartStopped + ".",
 	}, true
 }
 

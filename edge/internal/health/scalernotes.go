@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -51,7 +52,7 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Kind = StoppedByUser
 				note.Text = name + " was stopped manually."
 				note.Reason = "No request, async call, schedule or dependent starts it."
-				note.Remedy = "Start it with `docker start` or " + in.Suggest.Command("wake", name) + "."
+				note.Remedy = "Start it with " + function.HowToStartStopped + "."
 			case wire.NoteKind_NOTE_KIND_KILLED_AT_STOPS:
 				note.Kind = KilledAtStops
 				note.Text = fmt.Sprintf("The container %s of %s regularly has to be killed.", n.GetDetail(), name)

@@ -12,8 +12,8 @@ func TestCallsToStoppedFunctionAreStuckOnlyAfterTenMinutes(t *testing.T) {
 	for waited, want := range map[time.Duration]bool{9 * time.Minute: false, 11 * time.Minute: true} {
 		f := &Function{Name: "web", StoppedBy: "db", OldestAsyncDueAt: now.Add(-waited)}
 		issue, got := checkStuckCalls(f, now)
-		if got != want || (got && !strings.Contains(issue.Remedy, "slimfaas wake db")) {
-			t.Errorf("after %v: stuck = %t with the remedy %q, want %t and a wake of db", waited, got, issue.Remedy, want)
+		if got != want || (got && !strings.Contains(issue.Remedy, "docker compose start")) {
+			t.Errorf("after %v: stuck = %t with the remedy %q, want %t and a start", waited, got, issue.Remedy, want)
 		}
 	}
 }

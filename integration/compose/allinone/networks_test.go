@@ -102,8 +102,7 @@ func TestDoctorReportsAmbiguousDNSNames(t *testing.T) {
 	for _, p := range projects {
 		p.apply(strings.Replace(file, "{<<: *demo}", "{<<: *demo, networks: [default]}", 1))
 	}
-	awaitOutput(t, "doctor", "ambiguous-dns-name", false)
-	awaitOutput(t, "doctor", "share the DNS name app", true)
+	awaitOutput(t, "doctor", "share the DNS name", false)
 }
 
 // These examples add services to the file of the quick start.

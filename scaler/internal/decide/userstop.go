@@ -25,7 +25,7 @@ func (ev *Evaluator) decideKeptStopped(f *Function) Decision {
 		Kind:              Unmanaged,
 		Reason:            "it was stopped manually, and no call starts it",
 		Code:              function.CodeStoppedByUser,
-		WhatWouldChangeIt: "stays stopped until you start its container, or run: " + ev.suggest.Line("wake", f.Name),
+		WhatWouldChangeIt: "stays stopped until you run " + function.HowToStartStopped,
 		BlockingStop:      UserStop{Function: f.Name, Since: f.KeptStoppedSince},
 	}
 }

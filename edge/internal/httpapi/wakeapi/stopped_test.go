@@ -32,7 +32,7 @@ func TestOnlyAnOperatorsWakeOfTheFunctionEndsItsStop(t *testing.T) {
 		{"a visitor", public, apitest.ExternalPeer, "/wake-function/web", 503, "on another function", false},
 		{"a function", internal, apitest.InternalPeer, "/wake-function/db", 503, "db was stopped manually", false},
 		{"an operator", internal, apitest.LoopbackPeer, "/wake-functions", 204, "", false},
-		{"an operator", internal, apitest.LoopbackPeer, "/wake-function/web", 503, "slimfaas wake db", false},
+		{"an operator", internal, apitest.LoopbackPeer, "/wake-function/web", 503, "docker compose start", false},
 		{"an operator", internal, apitest.LoopbackPeer, "/wake-function/db", 204, "", true},
 	} {
 		w := apitest.DoRequest(c.handler, c.peer, http.MethodPost, c.path)

@@ -85,14 +85,17 @@ func unhealthyCondition(detail string) function.Condition {
 // explainProbeError describes a failed probe to the user, with a fix for the common causes.
 func (target *Target) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		label := function.PortAnnotationExample(target.Port)
-		if target.IsPortGuessed && len(target.ExposedPorts) > 1 { // the warning about that choice has a better example
-			label = function.AnnotationPort
+		portAdvice := "add the label " + function.PortAnnotationExample(target.Port)
+		switch {
+		case !target.IsPortGuessed:
+			portAdvice = "correct the label " + function.AnnotationPort
+		case len(target.ExposedPorts) > 1: // the warning about that choice has a better example
+			portAdvice = "add the label " + function.AnnotationPort
 		}
-		return fmt.Sprintf("nothing accepts connections on port %d: if the application listens on another port, "+
-			"add the label %s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
+		return fmt.Sprintf("nothing accepts connections on port %d yet: if the application listens on another port, "+
+			"%s; if it listens only on 127.0.0.1, make it listen on 0.0.0.0; "+
 			`if it is a worker without a port, add the label %s: '{"none": true}'`,
-			target.Port, label, function.AnnotationHealth)
+			target.Port, portAdvice, function.AnnotationHealth)
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
 		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,

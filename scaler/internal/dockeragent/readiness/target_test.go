@@ -2,6 +2,8 @@ package readiness
 
 import (
 	"reflect"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -94,6 +96,19 @@ func TestFallbackProbeNeedsHTTPURLWithCallPort(t *testing.T) {
 		got := ReadChecks(containerWithCheck(shellCheck(command), nil), &function.Specification{}, 80).fallbackProbe
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("fallback probe for %q = %+v, want %+v", command, got, want)
+		}
+	}
+}
+
+func TestAdviceOnAClosedPortFitsTheLabel(t *testing.T) {
+	t.Parallel()
+	for isGuessed, want := range map[bool]string{
+		true:  `add the label SlimFaas/Port: "8080";`,
+		false: "correct the label SlimFaas/Port;",
+	} {
+		target := Target{Port: 3000, IsPortGuessed: isGuessed}
+		if got := target.explainProbeError(syscall.ECONNREFUSED); !strings.Contains(got, want) {
+			t.Errorf("advice with IsPortGuessed=%t = %q, want it to contain %q", isGuessed, got, want)
 		}
 	}
 }
